@@ -3187,9 +3187,21 @@ pub mod feeds_server {
                 tonic::Status,
             >,
         > + std::marker::Send;
+        /// Gives a feed another owner. The feed keeps its positions. Requires the role `administrator` and
+        /// feature level 12.
+        fn set_feed_owner(
+            &self,
+            request: tonic::Request<crate::v1::SetFeedOwnerRequest>,
+        ) -> impl Future<
+            Output = std::result::Result<
+                tonic::Response<crate::v1::SetFeedOwnerResponse>,
+                tonic::Status,
+            >,
+        > + std::marker::Send;
     }
     /// A feed is a durable subscription whose consumer is the cluster: it copies each matching record to
-    /// a queue exactly once, for competing consumers on any protocol. It pauses while the queue is full.
+    /// a queue exactly once, for competing consumers on any protocol. It pauses while the queue is full,
+    /// and in each topic that its owner may not read. The owner is at first the user who creates it.
     /// `PubSub` lists and deletes feeds like other subscriptions. Any node can handle any call.
     ///
     /// A message has its record's key, value and headers, and the headers "kontiki.source.topic",
@@ -3304,6 +3316,14 @@ pub mod feeds_server {
                         })
                     },
                 ),
+                "/kontiki.v1.Feeds/SetFeedOwner" => {
+                    server.serve(req, decode::<crate::v1::SetFeedOwnerRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Feeds>::set_feed_owner(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
+                }
                 _ => Box::pin(async move {
                     let mut response = http::Response::new(tonic::body::Body::default());
                     let headers = response.headers_mut();
@@ -8115,7 +8135,8 @@ pub mod feeds_client {
     use tonic::codegen::http::Uri;
     use tonic::codegen::*;
     /// A feed is a durable subscription whose consumer is the cluster: it copies each matching record to
-    /// a queue exactly once, for competing consumers on any protocol. It pauses while the queue is full.
+    /// a queue exactly once, for competing consumers on any protocol. It pauses while the queue is full,
+    /// and in each topic that its owner may not read. The owner is at first the user who creates it.
     /// `PubSub` lists and deletes feeds like other subscriptions. Any node can handle any call.
     ///
     /// A message has its record's key, value and headers, and the headers "kontiki.source.topic",
@@ -8221,6 +8242,16 @@ pub mod feeds_client {
             let request = methods::skip_feed_record.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
+        /// Gives a feed another owner. The feed keeps its positions. Requires the role `administrator` and
+        /// feature level 12.
+        pub async fn set_feed_owner(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::latest::SetFeedOwnerRequest>,
+        ) -> std::result::Result<tonic::Response<crate::latest::SetFeedOwnerResponse>, tonic::Status>
+        {
+            let request = methods::set_feed_owner.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
+        }
     }
     #[doc(hidden)]
     #[allow(non_upper_case_globals)]
@@ -8238,6 +8269,10 @@ pub mod feeds_client {
             crate::latest::SkipFeedRecordRequest,
             crate::latest::SkipFeedRecordResponse,
         > = Method::new("/kontiki.v1.Feeds/SkipFeedRecord");
+        pub const set_feed_owner: Method<
+            crate::latest::SetFeedOwnerRequest,
+            crate::latest::SetFeedOwnerResponse,
+        > = Method::new("/kontiki.v1.Feeds/SetFeedOwner");
     }
 }
 /// Generated client implementations.

@@ -6829,7 +6829,23 @@ pub struct DescribeFeedResponse {
     /// One for each matching partition.
     #[prost(message, repeated, tag = "3")]
     pub partitions: ::prost::alloc::vec::Vec<FeedPartition>,
+    /// The user whose permissions limit what the feed copies. Empty: none. Older nodes omit it.
+    #[prost(string, tag = "4")]
+    pub owner: ::prost::alloc::string::String,
 }
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetFeedOwnerRequest {
+    /// Subscription name.
+    #[prost(string, tag = "1")]
+    pub subscription: ::prost::alloc::string::String,
+    /// The name of a user that the cluster stores.
+    #[prost(string, tag = "2")]
+    pub user: ::prost::alloc::string::String,
+}
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetFeedOwnerResponse {}
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SkipFeedRecordRequest {
@@ -6890,7 +6906,8 @@ pub mod feeds_client {
     use tonic::codegen::http::Uri;
     use tonic::codegen::*;
     /// A feed is a durable subscription whose consumer is the cluster: it copies each matching record to
-    /// a queue exactly once, for competing consumers on any protocol. It pauses while the queue is full.
+    /// a queue exactly once, for competing consumers on any protocol. It pauses while the queue is full,
+    /// and in each topic that its owner may not read. The owner is at first the user who creates it.
     /// `PubSub` lists and deletes feeds like other subscriptions. Any node can handle any call.
     ///
     /// A message has its record's key, value and headers, and the headers "kontiki.source.topic",
@@ -7024,7 +7041,8 @@ pub mod feeds_server {
         ) -> std::result::Result<tonic::Response<super::DescribeFeedResponse>, tonic::Status>;
     }
     /// A feed is a durable subscription whose consumer is the cluster: it copies each matching record to
-    /// a queue exactly once, for competing consumers on any protocol. It pauses while the queue is full.
+    /// a queue exactly once, for competing consumers on any protocol. It pauses while the queue is full,
+    /// and in each topic that its owner may not read. The owner is at first the user who creates it.
     /// `PubSub` lists and deletes feeds like other subscriptions. Any node can handle any call.
     ///
     /// A message has its record's key, value and headers, and the headers "kontiki.source.topic",

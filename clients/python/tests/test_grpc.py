@@ -45,7 +45,7 @@ NEVER_RETRIED = {
     "Definitions": "ApplyDefinition",
     "Events": "CreateStore Subscribe AlterStream DeleteStream",
     "Exchanges": "CreateExchange DeleteExchange Bind Unbind Publish PublishStream",
-    "Feeds": "CreateFeed SkipFeedRecord",
+    "Feeds": "CreateFeed SetFeedOwner SkipFeedRecord",
     "Groups": "Join ResetOffsets DeleteGroup",
     "Inspection": "DeleteMessages",
     "Log": "ProduceStream FetchStream InitProducer DeleteRecords SkipDamaged",

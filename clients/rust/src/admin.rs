@@ -151,6 +151,8 @@ calls! {
     mirrors_client Always promote_mirror(PromoteMirrorRequest) -> PromoteMirrorResponse;
     /// Omits the record at which a feed is paused because its queue refuses that record.
     feeds_client IfNoEffect skip_feed_record(SkipFeedRecordRequest) -> SkipFeedRecordResponse;
+    /// Gives a feed another owner. The feed keeps its positions.
+    feeds_client Always set_feed_owner(SetFeedOwnerRequest) -> SetFeedOwnerResponse;
 }
 
 calls! {

@@ -32,6 +32,7 @@ use kontiki_queues::{BreakerState, Outcomes, QueueSettings};
 use kontiki_shards::NameFilter;
 use kontiki_shards::discards::Reason;
 use kontiki_state::catalog::{Catalog, Cluster, Topic};
+use kontiki_transactions::feeds;
 use kontiki_transactions::inspection::Oldest;
 use tokio::time::Instant;
 
@@ -139,6 +140,7 @@ pub struct SubscriptionActivity {
     pub attached: Option<u32>,
     /// Whether the cluster copies the records to a queue, so that no consumer connects.
     pub is_feed: bool,
+    pub(crate) denial: Option<feeds::OwnerDenial>,
     pub(crate) delay: progress::Delay,
 }
 
@@ -330,12 +332,14 @@ impl Activity {
         activity.has_all_groups =
             shards.is_some_and(|count| (1..=count).all(|shard| now.has_groups_of(shard)));
         activity.subscriptions = services.node.catalog.read(|catalog| {
+            let mut denied = feeds::denied_feeds(catalog);
             let all = catalog.subscriptions_after("").map(|row| SubscriptionActivity {
                 subscription: row.name.clone(),
                 pattern: row.pattern.clone(),
                 lag: now.lag(row.id.0),
                 attached: now.attached(&row.name),
                 is_feed: row.feed.is_some(),
+                denial: denied.remove(&row.name),
                 delay: progress::Delay::default(),
             });
             all.collect()

@@ -68,6 +68,7 @@ verbs! {
     CreateFeed "create_feed" [Create Subscription] ["subscription"],
     SetFeedLabel "set_feed_label" [Alter Subscription] ["subscription"],
     SetFeedFilter "set_feed_filter" [Alter Subscription] ["subscription"],
+    SetFeedOwner "set_feed_owner" [Alter Subscription] ["subscription"],
     SkipFeedRecord "skip_feed_record" [Alter Subscription] ["subscription"],
     DescribeFeed "describe_feed" [Describe Subscription] [],
     ListFeeds "list_feeds" [] [],

@@ -106,6 +106,16 @@ class AsyncFeedCalls:
             "Feeds/SkipFeedRecord", request, pb.SkipFeedRecordResponse, idempotent=False
         )
 
+    async def set_feed_owner(self, name: str, user: str) -> None:
+        """Makes a feed copy with the permissions of another stored user, from where it is.
+
+        Requires the role `administrator`.
+        """
+        request = pb.SetFeedOwnerRequest(subscription=name, user=user)
+        await self._connection.call_async(
+            "Feeds/SetFeedOwner", request, pb.SetFeedOwnerResponse, idempotent=True
+        )
+
     async def delete_feed(self, name: str, *, missing_ok: bool = False) -> None:
         """Deletes a feed. Its queue and the messages in it remain."""
         try:
@@ -126,4 +136,5 @@ class FeedCalls:
     create_feed = blocking(AsyncFeedCalls.create_feed)
     describe_feed = blocking(AsyncFeedCalls.describe_feed)
     skip_feed_record = blocking(AsyncFeedCalls.skip_feed_record)
+    set_feed_owner = blocking(AsyncFeedCalls.set_feed_owner)
     delete_feed = blocking(AsyncFeedCalls.delete_feed)

@@ -199,6 +199,10 @@ impl SubscriptionActivity {
     /// Returns the reason why the subscription needs attention.
     #[must_use]
     pub fn symptom(&self, now_ms: i64) -> Option<Symptom> {
+        if let Some(denial) = &self.denial {
+            let records = self.lag.map_or(0, |(records, _)| records);
+            return Some(symptom(Kind::Subscription, records, Evidence::Paused(denial.clone())));
+        }
         let (records, oldest_ms) = self.lag.filter(|(records, _)| *records > 0)?;
         let ms = u64::try_from(now_ms - oldest_ms?).ok()?;
         let is_slow = millis(self.delay.stalled?.0) >= STALLED_MS

@@ -2,6 +2,7 @@
 
 use kontiki_access::Kind;
 use kontiki_cluster::Severity;
+use kontiki_transactions::feeds::OwnerDenial;
 
 macro_rules! kinds {
     ($($id:ident $name:literal $object:ident $label:literal $title:literal $advice:literal,)*) => {
@@ -141,6 +142,7 @@ pub(super) enum Evidence {
     Uncommitted { topic: String, partition: u32, ms: u64 },
     Behind { topic: String, ms: u64 },
     Oldest { ms: u64 },
+    Paused(OwnerDenial),
     Unfinished { name: String, ms: u64 },
 }
 
@@ -159,6 +161,8 @@ impl Symptom {
             "breaker half-open"
         } else if self.evidence == Evidence::Unread {
             "no consumer"
+        } else if matches!(self.evidence, Evidence::Paused(_)) {
+            "paused"
         } else {
             KINDS[self.kind as usize].2
         }
@@ -224,6 +228,7 @@ impl Symptom {
                 format!("The lag in {topic} has grown over the last {}.", duration(*ms))
             }
             Evidence::Oldest { ms } => format!("The oldest of {records} is {} old.", duration(*ms)),
+            Evidence::Paused(denial) => format!("The feed is paused, because {denial}."),
             Evidence::Unfinished { name, ms } => format!(
                 "{} has been unfinished for {}, and can block consumers.",
                 if name.is_empty() { "It".to_owned() } else { format!("Transaction {name:?}") },

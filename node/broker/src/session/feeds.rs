@@ -1,15 +1,16 @@
 //! Feeds: durable subscriptions that copy their records to a queue.
 //!
-//! A feed is a route, so its creator needs `read` on the topics and `write` on the queue. A pattern
-//! with wildcards also matches later topics; the feed then checks its creator's `read` permission
-//! for as long as it runs.
+//! A feed is a route, so its creator needs `read` on the topics and `write` on the queue. The
+//! creator becomes its owner, whose `read` permission the feed checks for as long as it runs. The
+//! feeds of persistent subscriptions and share groups have no owner, because they serve all of a
+//! group's consumers, and each of those needs `read` on the topic itself.
 
 use kontiki_access::{Kind, Right};
 use kontiki_events::visibility::{EventKey, Visibilities};
 use kontiki_log::subscriptions::NewSubscription;
 use kontiki_shards::{Error, boxed, validation};
 use kontiki_transactions::feeds::{
-    CreateFeed, FeedFilter, FeedInfo, FeedOwner, FeedPartition, NewFeed,
+    CreateFeed, FeedFilter, FeedInfo, FeedOwner, FeedPartition, NewFeed, NewOwner, denied_feeds,
 };
 
 use crate::counters::Verb;
@@ -31,7 +32,7 @@ impl Session {
         let call = self.caller.start_with(Verb::CreateFeed, &subscription.name, detail)?;
         let checked = self.check_feed_queue(&subscription.name, queue);
         let result = match checked.and_then(|()| self.check_feed_pattern(subscription)) {
-            Ok(owner) => self.services.feeds.create(create, owner).await,
+            Ok(()) => self.services.feeds.create(create, self.client().feed_owner()).await,
             Err(error) => Err(error),
         };
         call.finish(result)
@@ -64,7 +65,7 @@ impl Session {
         call.finish(result)
     }
 
-    /// Creates a feed from one topic.
+    /// Creates the feed of a persistent subscription, which reads one topic and has no owner.
     ///
     /// # Errors
     /// As [`create_feed`](Self::create_feed). The kind is [`Exists`](crate::Kind::Exists) if the
@@ -108,6 +109,37 @@ impl Session {
                 .denied(format_args!("change the filter of a feed: use the role administrator")))
         };
         call.finish(result)
+    }
+
+    /// Replaces the owner of a feed, which keeps its positions.
+    ///
+    /// # Errors
+    /// The client is not an administrator, or the feed or the user does not exist.
+    #[boxed]
+    pub async fn set_feed_owner(&self, name: &str, owner: NewOwner) -> Result<(), Error> {
+        let detail = || match &owner {
+            NewOwner::User(user) => format!("owner={user:?}"),
+            NewOwner::Defined(Some(it)) => format!("owner={:?} roles={:?}", it.user, it.roles),
+            NewOwner::Defined(None) => "no_owner=true".to_owned(),
+        };
+        let call = self.caller.start_with(Verb::SetFeedOwner, name, detail)?;
+        let result = if self.client().may_do_everything() {
+            self.services.feeds.set_owner(name, owner).await
+        } else {
+            Err(self.denied(format_args!("choose the owner of a feed: use the role administrator")))
+        };
+        call.finish(result)
+    }
+
+    /// Returns the feeds of `user` that are paused because of that owner, and that the client may
+    /// describe. Not counted as a request: it completes the response to the user's deletion.
+    #[must_use]
+    pub fn paused_feeds_of(&self, user: &str) -> Vec<String> {
+        let mut all = self.services.node.catalog.read(denied_feeds);
+        // The certificate of `ops` also has the rights of the user `CN=ops`.
+        all.retain(|_, it| it.user == user || user.strip_prefix("CN=") == Some(&it.user));
+        all.retain(|name, _| self.caller.may_see(Kind::Subscription, name));
+        all.into_keys().collect()
     }
 
     /// Omits the record at which a feed is paused because its queue refuses that record.
@@ -180,18 +212,11 @@ impl Session {
         self.check_route(Verb::CreateFeed, (Kind::Subscription, name), destination)
     }
 
-    /// Checks that the client may read the matching topics. Returns the user whose permissions
-    /// apply to later ones, if there can be any that it may not read.
-    fn check_feed_pattern(&self, create: &NewSubscription) -> Result<Option<FeedOwner>, Error> {
+    /// Checks that the client may read the matching topics.
+    fn check_feed_pattern(&self, create: &NewSubscription) -> Result<(), Error> {
         let (client, pattern) = (self.client(), &create.pattern);
-        let created_ms = client.user_created_ms();
-        // A stored administrator can lose that role.
-        if client.may_do_everything() && created_ms.is_none() {
-            return Ok(None);
-        }
         if !pattern.contains(['*', '#', '>']) {
-            self.caller.authorize_for(Verb::CreateFeed, Right::Read, Kind::Topic, pattern)?;
-            return Ok(None);
+            return self.caller.authorize_for(Verb::CreateFeed, Right::Read, Kind::Topic, pattern);
         }
         let sources = self.services.feeds.sources(pattern, create.syntax)?;
         // The error names no topic, because the client may not know that it exists.
@@ -200,7 +225,6 @@ impl Session {
                 "read every topic that matches {pattern:?}: use a narrower pattern"
             )));
         }
-        let (user, roles) = (client.principal().name().to_owned(), client.token_roles());
-        Ok(Some(FeedOwner { user, roles, created_ms }))
+        Ok(())
     }
 }

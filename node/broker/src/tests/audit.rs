@@ -92,6 +92,7 @@ async fn change_data(session: &Session) {
         session.create_topic_feed(crate::feeds::NewFeed { name: x(), ..Default::default() });
         session.set_feed_label("x", x());
         session.set_feed_filter(crate::feeds::FeedFilter { name: x(), ..Default::default() });
+        session.set_feed_owner("x", crate::feeds::NewOwner::User(x()));
         session.skip_feed_record("x", "x", 0, 0);
         session.describe_feed("x");
         session.reset_offsets("x", Vec::new());

@@ -34,6 +34,15 @@ pub enum SubscriptionCommand {
     },
     /// Omit the invalid or oversized record at which a subscription with a queue is paused
     Skip(SkipArgs),
+    /// Give a subscription with a queue another owner; it keeps its positions
+    ///
+    /// It copies only from the topics that its owner may read. Requires the role `administrator`.
+    SetOwner {
+        /// Subscription name
+        subscription: String,
+        /// Name of an existing user
+        owner: String,
+    },
     /// Delete a durable subscription
     Delete {
         /// Subscription name
@@ -95,6 +104,13 @@ pub(super) async fn run(
             describe(&admin, subscription, json).await
         }
         SubscriptionCommand::Skip(args) => skip(&admin, args, json).await,
+        SubscriptionCommand::SetOwner { subscription, owner } => {
+            let mut request = v1::SetFeedOwnerRequest::default();
+            (request.subscription, request.user) = (subscription.clone(), owner.clone());
+            admin.latest().set_feed_owner(request).await?;
+            let text = format!("Subscription {subscription} now belongs to {owner}");
+            print_result(json, &text, || json!({ "subscription": subscription, "owner": owner }))
+        }
         SubscriptionCommand::Delete { subscription } => {
             let request = v1::DeleteSubscriptionRequest { subscription: subscription.clone() };
             admin.delete_subscription(request).await?;
@@ -167,11 +183,15 @@ async fn describe(admin: &Admin, subscription: String, json: bool) -> Result<(),
             "subscription": subscription,
             "pattern": feed.pattern,
             "queue": feed.queue,
+            "owner": (!feed.owner.is_empty()).then_some(&feed.owner),
             "partitions": partitions.collect::<Vec<_>>(),
         }));
     }
     let (pattern, queue) = (&feed.pattern, &feed.queue);
     output::line(&format!("Subscription {subscription} copies {pattern} to queue {queue}"))?;
+    if !feed.owner.is_empty() {
+        output::line(&format!("Owner: {}", feed.owner))?;
+    }
     let rows = feed.partitions.iter().map(|one| {
         let numbers = [one.partition.into(), one.offset, one.end_offset, lag(one)];
         let mut row = vec![one.topic.clone()];

@@ -34,6 +34,7 @@ pub(super) const COMMANDS: &[(&str, &[&str], &str)] = &[
     ("schema delete", &[], "deletes versions of the subject"),
     ("subscribe", &["--name"], "changes the durable subscription's positions"),
     ("subscription delete", &[], "deletes the subscription and its positions"),
+    ("subscription set-owner", &[], "changes which topics the subscription copies"),
     ("subscription skip", &[], "omits a record from the subscription's queue"),
     ("topic add-partitions", &[], "permanently changes the partitions of keys"),
     ("topic alter", &[], "changes settings, which can delete records"),

@@ -5,6 +5,7 @@
 //! * `scheduler`: runs one copier for each feed and partition that this node leads
 //! * `copier`: commits the units of work; `source`: reads a partition; `pacing`: batches and delays
 //! * `message`: converts records to messages; `status`: the reasons why copiers are paused
+//! * `owners`: the feeds that are paused because their owners may not read
 //! * `skip`: moves a paused feed past a record that its queue refuses
 //! * [`share`]: Kafka's share groups, which have a feed and a queue for each partition
 //! * `sweep`: removes hidden events from the queues of persistent subscriptions
@@ -12,6 +13,7 @@
 mod admin;
 mod copier;
 mod message;
+mod owners;
 mod pacing;
 mod request;
 mod scheduler;
@@ -34,7 +36,8 @@ use prometheus_client::registry::Registry;
 use tokio::sync::Semaphore;
 
 pub use self::message::{Origin, SOURCE_TOPIC_HEADER, event_of, is_copied_from};
-pub use self::request::{CreateFeed, FeedInfo, FeedPartition, NewFeed};
+pub use self::owners::{OwnerDenial, denied_feeds};
+pub use self::request::{CreateFeed, FeedInfo, FeedPartition, NewFeed, NewOwner};
 use self::status::Statuses;
 use crate::Transactions;
 

@@ -34,7 +34,7 @@ use kontiki_storage::batch::WriteBatch;
 use self::delete_topic::mark_purged as purge;
 use self::exchange::delete;
 use self::place_shard::mark_lost;
-use self::subscription::{set_filter, set_label};
+use self::subscription::{set_filter, set_label, set_owner};
 use self::suspend::resume;
 use super::{Catalog, Command, Reply};
 use crate::catalog::effect::Effect;
@@ -147,6 +147,7 @@ impl Catalog {
             Command::DeleteSubscription { name } => subscription::delete(self, name, batch),
             Command::SetFeedLabel { name, label } => set_label(self, name, label, batch),
             Command::SetFeedFilter(change) => set_filter(self, change, batch),
+            Command::SetFeedOwner(name, owner) => set_owner(self, name, owner.as_deref(), batch),
             Command::RecordBackup { time_ms } => record_backup::apply(self, stamp, *time_ms, batch),
             Command::Schemas(command) => schemas::apply(self, stamp, command, batch),
             Command::CreateUser(create) => access::create_user(self, stamp, create, batch),

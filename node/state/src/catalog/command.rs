@@ -345,6 +345,9 @@ pub enum Command {
     /// Replaces the filters of the named feed. Requires [`FeatureLevel::OWNED_DEFINITIONS`].
     #[n(78)]
     SetFeedFilter(#[n(0)] Box<super::FeedFilter>),
+    /// Replaces the owner of the named feed. Requires [`FeatureLevel::FEED_OWNERS`].
+    #[n(79)]
+    SetFeedOwner(#[n(0)] String, #[n(1)] Option<Box<super::FeedOwner>>),
 }
 
 /// See [`Command::CreateUser`].

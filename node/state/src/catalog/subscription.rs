@@ -144,7 +144,7 @@ pub struct FeedFilter {
     pub events: EventFilter,
 }
 
-/// The user who created a feed.
+/// The user whose permissions limit what a feed copies: at first, its creator.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct FeedOwner {
     /// The user's name.

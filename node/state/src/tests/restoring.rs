@@ -321,6 +321,31 @@ fn a_catalog_is_restored_atomically_into_another_cluster() {
 }
 
 #[test]
+fn an_existing_user_takes_the_restored_feeds_of_its_name_unless_their_owner_was_deleted() {
+    use crate::catalog::{CreateUser, Feed, FeedOwner};
+
+    let create_ann = |shard: &mut Shard| {
+        let ann = CreateUser { name: "ann".into(), password: None, roles: Vec::new(), quota: None };
+        shard.apply(C::CreateUser(ann), &[]).unwrap();
+        shard.machine.catalog().unwrap().access().user("ann").unwrap().created_ms
+    };
+    let (mut old, mut new) = (catalog(), bootstrapped("new"));
+    let (old_ms, new_ms) = (create_ann(&mut old), create_ann(&mut new));
+    assert_ne!(old_ms, new_ms);
+    for (name, created_ms) in [("active", Some(old_ms)), ("deleted", Some(-1))] {
+        let C::CreateSubscription(mut create) = subscription(name) else { unreachable!() };
+        let owner = Some(FeedOwner { user: "ann".into(), roles: Vec::new(), created_ms });
+        create.feed = Some(Box::new(Feed { queue: "jobs".into(), owner, ..Feed::default() }));
+        old.apply(C::CreateSubscription(create), &[]).unwrap();
+    }
+    let new = old.restored_into(new, false);
+    let owner_ms = |name| {
+        new.machine.catalog()?.subscription_named(name)?.feed.as_ref()?.owner.as_ref()?.created_ms
+    };
+    assert_eq!(["active", "deleted"].map(owner_ms), [Some(new_ms), Some(-1)]);
+}
+
+#[test]
 fn queues_from_before_adoption_stay_exempt_after_an_upgrade_or_a_restore() {
     let first = |shard: &Shard| shard.machine.catalog().unwrap().cluster().unwrap().adopts_from;
     let level = FeatureLevel::OWNED_DEFINITIONS;

@@ -138,6 +138,25 @@ fn a_new_label_changes_nothing_else_and_survives_a_reload() {
     assert_eq!(row.feed, expected.feed);
 }
 
+#[test]
+fn a_new_owner_needs_its_feature_level_and_keeps_the_id_of_the_feed() {
+    let mut shard = bootstrapped();
+    let level = catalog::FeatureLevel::EVENTS;
+    shard.apply(catalog::Command::SetFeatureLevel { level }, &[]).unwrap();
+    let (id, _) = created(&mut shard, feed("a", |_| {})).unwrap();
+    created(&mut shard, feed("persistent", |feed| feed.is_exact = true)).unwrap();
+    let ann = catalog::FeedOwner { user: "ann".to_owned(), roles: Vec::new(), created_ms: Some(1) };
+    let set = |name: &str| catalog::Command::SetFeedOwner(name.into(), Some(Box::new(ann.clone())));
+    assert!(shard.apply(set("a"), &[]).unwrap_err().to_string().contains("at least 12"));
+    let level = catalog::FeatureLevel::FEED_OWNERS;
+    shard.apply(catalog::Command::SetFeatureLevel { level }, &[]).unwrap();
+    shard.apply(set("a"), &[]).unwrap();
+    assert_eq!(shard.apply(set("persistent"), &[]).unwrap_err().code(), 3);
+    shard.reload();
+    let row = shard.machine.catalog().unwrap().subscription(SubscriptionId(id)).unwrap();
+    assert_eq!(row.feed, feed("a", |feed| feed.owner = Some(ann)).feed);
+}
+
 /// Returns a shard with one partition of ten records.
 fn shard_with_records() -> Shard {
     let mut shard = Shard::new(1);

@@ -16,7 +16,7 @@ from kontiki.v1 import events_pb2 as kontiki_dot_v1_dot_events__pb2
 from kontiki.v1 import pubsub_pb2 as kontiki_dot_v1_dot_pubsub__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16kontiki/v1/feeds.proto\x12\nkontiki.v1\x1a\x17kontiki/v1/events.proto\x1a\x17kontiki/v1/pubsub.proto\"\xb4\x01\n\x11\x43reateFeedRequest\x12;\n\x0csubscription\x18\x01 \x01(\x0b\x32%.kontiki.v1.CreateSubscriptionRequest\x12\r\n\x05queue\x18\x02 \x01(\t\x12\x19\n\x0cstart_offset\x18\x03 \x01(\x04H\x00\x88\x01\x01\x12\'\n\x06\x65vents\x18\x04 \x01(\x0b\x32\x17.kontiki.v1.EventFilterB\x0f\n\r_start_offset\"\x14\n\x12\x43reateFeedResponse\"+\n\x13\x44\x65scribeFeedRequest\x12\x14\n\x0csubscription\x18\x01 \x01(\t\"e\n\x14\x44\x65scribeFeedResponse\x12\x0f\n\x07pattern\x18\x01 \x01(\t\x12\r\n\x05queue\x18\x02 \x01(\t\x12-\n\npartitions\x18\x03 \x03(\x0b\x32\x19.kontiki.v1.FeedPartition\"_\n\x15SkipFeedRecordRequest\x12\x14\n\x0csubscription\x18\x01 \x01(\t\x12\r\n\x05topic\x18\x02 \x01(\t\x12\x11\n\tpartition\x18\x03 \x01(\r\x12\x0e\n\x06offset\x18\x04 \x01(\x04\"\x18\n\x16SkipFeedRecordResponse\"\x8e\x01\n\rFeedPartition\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\r\x12\x0e\n\x06offset\x18\x03 \x01(\x04\x12\x12\n\nend_offset\x18\x04 \x01(\x04\x12\r\n\x05\x65rror\x18\x05 \x01(\t\x12\x10\n\x03lag\x18\x06 \x01(\x04H\x00\x88\x01\x01\x12\x0e\n\x06missed\x18\x07 \x01(\x04\x42\x06\n\x04_lag2\x80\x02\n\x05\x46\x65\x65\x64s\x12K\n\nCreateFeed\x12\x1d.kontiki.v1.CreateFeedRequest\x1a\x1e.kontiki.v1.CreateFeedResponse\x12Q\n\x0c\x44\x65scribeFeed\x12\x1f.kontiki.v1.DescribeFeedRequest\x1a .kontiki.v1.DescribeFeedResponse\x12W\n\x0eSkipFeedRecord\x12!.kontiki.v1.SkipFeedRecordRequest\x1a\".kontiki.v1.SkipFeedRecordResponseB\x16Z\x14kontiki/v1;kontikiv1b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x16kontiki/v1/feeds.proto\x12\nkontiki.v1\x1a\x17kontiki/v1/events.proto\x1a\x17kontiki/v1/pubsub.proto\"\xb4\x01\n\x11\x43reateFeedRequest\x12;\n\x0csubscription\x18\x01 \x01(\x0b\x32%.kontiki.v1.CreateSubscriptionRequest\x12\r\n\x05queue\x18\x02 \x01(\t\x12\x19\n\x0cstart_offset\x18\x03 \x01(\x04H\x00\x88\x01\x01\x12\'\n\x06\x65vents\x18\x04 \x01(\x0b\x32\x17.kontiki.v1.EventFilterB\x0f\n\r_start_offset\"\x14\n\x12\x43reateFeedResponse\"+\n\x13\x44\x65scribeFeedRequest\x12\x14\n\x0csubscription\x18\x01 \x01(\t\"t\n\x14\x44\x65scribeFeedResponse\x12\x0f\n\x07pattern\x18\x01 \x01(\t\x12\r\n\x05queue\x18\x02 \x01(\t\x12-\n\npartitions\x18\x03 \x03(\x0b\x32\x19.kontiki.v1.FeedPartition\x12\r\n\x05owner\x18\x04 \x01(\t\"9\n\x13SetFeedOwnerRequest\x12\x14\n\x0csubscription\x18\x01 \x01(\t\x12\x0c\n\x04user\x18\x02 \x01(\t\"\x16\n\x14SetFeedOwnerResponse\"_\n\x15SkipFeedRecordRequest\x12\x14\n\x0csubscription\x18\x01 \x01(\t\x12\r\n\x05topic\x18\x02 \x01(\t\x12\x11\n\tpartition\x18\x03 \x01(\r\x12\x0e\n\x06offset\x18\x04 \x01(\x04\"\x18\n\x16SkipFeedRecordResponse\"\x8e\x01\n\rFeedPartition\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\r\x12\x0e\n\x06offset\x18\x03 \x01(\x04\x12\x12\n\nend_offset\x18\x04 \x01(\x04\x12\r\n\x05\x65rror\x18\x05 \x01(\t\x12\x10\n\x03lag\x18\x06 \x01(\x04H\x00\x88\x01\x01\x12\x0e\n\x06missed\x18\x07 \x01(\x04\x42\x06\n\x04_lag2\xd3\x02\n\x05\x46\x65\x65\x64s\x12K\n\nCreateFeed\x12\x1d.kontiki.v1.CreateFeedRequest\x1a\x1e.kontiki.v1.CreateFeedResponse\x12Q\n\x0c\x44\x65scribeFeed\x12\x1f.kontiki.v1.DescribeFeedRequest\x1a .kontiki.v1.DescribeFeedResponse\x12W\n\x0eSkipFeedRecord\x12!.kontiki.v1.SkipFeedRecordRequest\x1a\".kontiki.v1.SkipFeedRecordResponse\x12Q\n\x0cSetFeedOwner\x12\x1f.kontiki.v1.SetFeedOwnerRequest\x1a .kontiki.v1.SetFeedOwnerResponseB\x16Z\x14kontiki/v1;kontikiv1b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -31,13 +31,17 @@ if _descriptor._USE_C_DESCRIPTORS == False:
   _globals['_DESCRIBEFEEDREQUEST']._serialized_start=293
   _globals['_DESCRIBEFEEDREQUEST']._serialized_end=336
   _globals['_DESCRIBEFEEDRESPONSE']._serialized_start=338
-  _globals['_DESCRIBEFEEDRESPONSE']._serialized_end=439
-  _globals['_SKIPFEEDRECORDREQUEST']._serialized_start=441
-  _globals['_SKIPFEEDRECORDREQUEST']._serialized_end=536
-  _globals['_SKIPFEEDRECORDRESPONSE']._serialized_start=538
-  _globals['_SKIPFEEDRECORDRESPONSE']._serialized_end=562
-  _globals['_FEEDPARTITION']._serialized_start=565
-  _globals['_FEEDPARTITION']._serialized_end=707
-  _globals['_FEEDS']._serialized_start=710
-  _globals['_FEEDS']._serialized_end=966
+  _globals['_DESCRIBEFEEDRESPONSE']._serialized_end=454
+  _globals['_SETFEEDOWNERREQUEST']._serialized_start=456
+  _globals['_SETFEEDOWNERREQUEST']._serialized_end=513
+  _globals['_SETFEEDOWNERRESPONSE']._serialized_start=515
+  _globals['_SETFEEDOWNERRESPONSE']._serialized_end=537
+  _globals['_SKIPFEEDRECORDREQUEST']._serialized_start=539
+  _globals['_SKIPFEEDRECORDREQUEST']._serialized_end=634
+  _globals['_SKIPFEEDRECORDRESPONSE']._serialized_start=636
+  _globals['_SKIPFEEDRECORDRESPONSE']._serialized_end=660
+  _globals['_FEEDPARTITION']._serialized_start=663
+  _globals['_FEEDPARTITION']._serialized_end=805
+  _globals['_FEEDS']._serialized_start=808
+  _globals['_FEEDS']._serialized_end=1147
 # @@protoc_insertion_point(module_scope)

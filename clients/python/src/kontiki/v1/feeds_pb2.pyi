@@ -83,10 +83,13 @@ class DescribeFeedResponse(google.protobuf.message.Message):
     PATTERN_FIELD_NUMBER: builtins.int
     QUEUE_FIELD_NUMBER: builtins.int
     PARTITIONS_FIELD_NUMBER: builtins.int
+    OWNER_FIELD_NUMBER: builtins.int
     pattern: builtins.str
     """The topic pattern."""
     queue: builtins.str
     """The queue that records are copied to."""
+    owner: builtins.str
+    """The user whose permissions limit what the feed copies. Empty: none. Older nodes omit it."""
     @property
     def partitions(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___FeedPartition]:
         """One for each matching partition."""
@@ -97,10 +100,41 @@ class DescribeFeedResponse(google.protobuf.message.Message):
         pattern: builtins.str = ...,
         queue: builtins.str = ...,
         partitions: collections.abc.Iterable[global___FeedPartition] | None = ...,
+        owner: builtins.str = ...,
     ) -> None: ...
-    def ClearField(self, field_name: typing.Literal["partitions", b"partitions", "pattern", b"pattern", "queue", b"queue"]) -> None: ...
+    def ClearField(self, field_name: typing.Literal["owner", b"owner", "partitions", b"partitions", "pattern", b"pattern", "queue", b"queue"]) -> None: ...
 
 global___DescribeFeedResponse = DescribeFeedResponse
+
+@typing.final
+class SetFeedOwnerRequest(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    SUBSCRIPTION_FIELD_NUMBER: builtins.int
+    USER_FIELD_NUMBER: builtins.int
+    subscription: builtins.str
+    """Subscription name."""
+    user: builtins.str
+    """The name of a user that the cluster stores."""
+    def __init__(
+        self,
+        *,
+        subscription: builtins.str = ...,
+        user: builtins.str = ...,
+    ) -> None: ...
+    def ClearField(self, field_name: typing.Literal["subscription", b"subscription", "user", b"user"]) -> None: ...
+
+global___SetFeedOwnerRequest = SetFeedOwnerRequest
+
+@typing.final
+class SetFeedOwnerResponse(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+
+global___SetFeedOwnerResponse = SetFeedOwnerResponse
 
 @typing.final
 class SkipFeedRecordRequest(google.protobuf.message.Message):

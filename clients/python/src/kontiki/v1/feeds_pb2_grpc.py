@@ -7,7 +7,8 @@ from kontiki.v1 import feeds_pb2 as kontiki_dot_v1_dot_feeds__pb2
 
 class FeedsStub(object):
     """A feed is a durable subscription whose consumer is the cluster: it copies each matching record to
-    a queue exactly once, for competing consumers on any protocol. It pauses while the queue is full.
+    a queue exactly once, for competing consumers on any protocol. It pauses while the queue is full,
+    and in each topic that its owner may not read. The owner is at first the user who creates it.
     `PubSub` lists and deletes feeds like other subscriptions. Any node can handle any call.
 
     A message has its record's key, value and headers, and the headers "kontiki.source.topic",
@@ -37,11 +38,17 @@ class FeedsStub(object):
                 request_serializer=kontiki_dot_v1_dot_feeds__pb2.SkipFeedRecordRequest.SerializeToString,
                 response_deserializer=kontiki_dot_v1_dot_feeds__pb2.SkipFeedRecordResponse.FromString,
                 )
+        self.SetFeedOwner = channel.unary_unary(
+                '/kontiki.v1.Feeds/SetFeedOwner',
+                request_serializer=kontiki_dot_v1_dot_feeds__pb2.SetFeedOwnerRequest.SerializeToString,
+                response_deserializer=kontiki_dot_v1_dot_feeds__pb2.SetFeedOwnerResponse.FromString,
+                )
 
 
 class FeedsServicer(object):
     """A feed is a durable subscription whose consumer is the cluster: it copies each matching record to
-    a queue exactly once, for competing consumers on any protocol. It pauses while the queue is full.
+    a queue exactly once, for competing consumers on any protocol. It pauses while the queue is full,
+    and in each topic that its owner may not read. The owner is at first the user who creates it.
     `PubSub` lists and deletes feeds like other subscriptions. Any node can handle any call.
 
     A message has its record's key, value and headers, and the headers "kontiki.source.topic",
@@ -73,6 +80,14 @@ class FeedsServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def SetFeedOwner(self, request, context):
+        """Gives a feed another owner. The feed keeps its positions. Requires the role `administrator` and
+        feature level 12.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_FeedsServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -91,6 +106,11 @@ def add_FeedsServicer_to_server(servicer, server):
                     request_deserializer=kontiki_dot_v1_dot_feeds__pb2.SkipFeedRecordRequest.FromString,
                     response_serializer=kontiki_dot_v1_dot_feeds__pb2.SkipFeedRecordResponse.SerializeToString,
             ),
+            'SetFeedOwner': grpc.unary_unary_rpc_method_handler(
+                    servicer.SetFeedOwner,
+                    request_deserializer=kontiki_dot_v1_dot_feeds__pb2.SetFeedOwnerRequest.FromString,
+                    response_serializer=kontiki_dot_v1_dot_feeds__pb2.SetFeedOwnerResponse.SerializeToString,
+            ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
             'kontiki.v1.Feeds', rpc_method_handlers)
@@ -100,7 +120,8 @@ def add_FeedsServicer_to_server(servicer, server):
  # This class is part of an EXPERIMENTAL API.
 class Feeds(object):
     """A feed is a durable subscription whose consumer is the cluster: it copies each matching record to
-    a queue exactly once, for competing consumers on any protocol. It pauses while the queue is full.
+    a queue exactly once, for competing consumers on any protocol. It pauses while the queue is full,
+    and in each topic that its owner may not read. The owner is at first the user who creates it.
     `PubSub` lists and deletes feeds like other subscriptions. Any node can handle any call.
 
     A message has its record's key, value and headers, and the headers "kontiki.source.topic",
@@ -157,5 +178,22 @@ class Feeds(object):
         return grpc.experimental.unary_unary(request, target, '/kontiki.v1.Feeds/SkipFeedRecord',
             kontiki_dot_v1_dot_feeds__pb2.SkipFeedRecordRequest.SerializeToString,
             kontiki_dot_v1_dot_feeds__pb2.SkipFeedRecordResponse.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
+
+    @staticmethod
+    def SetFeedOwner(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(request, target, '/kontiki.v1.Feeds/SetFeedOwner',
+            kontiki_dot_v1_dot_feeds__pb2.SetFeedOwnerRequest.SerializeToString,
+            kontiki_dot_v1_dot_feeds__pb2.SetFeedOwnerResponse.FromString,
             options, channel_credentials,
             insecure, call_credentials, compression, wait_for_ready, timeout, metadata)

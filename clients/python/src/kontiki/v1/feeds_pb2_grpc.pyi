@@ -19,7 +19,8 @@ class _ServicerContext(grpc.ServicerContext, grpc.aio.ServicerContext):  # type:
 
 class FeedsStub:
     """A feed is a durable subscription whose consumer is the cluster: it copies each matching record to
-    a queue exactly once, for competing consumers on any protocol. It pauses while the queue is full.
+    a queue exactly once, for competing consumers on any protocol. It pauses while the queue is full,
+    and in each topic that its owner may not read. The owner is at first the user who creates it.
     `PubSub` lists and deletes feeds like other subscriptions. Any node can handle any call.
 
     A message has its record's key, value and headers, and the headers "kontiki.source.topic",
@@ -50,9 +51,18 @@ class FeedsStub:
     repeated call never skips another one. The record stays in its topic.
     """
 
+    SetFeedOwner: grpc.UnaryUnaryMultiCallable[
+        kontiki.v1.feeds_pb2.SetFeedOwnerRequest,
+        kontiki.v1.feeds_pb2.SetFeedOwnerResponse,
+    ]
+    """Gives a feed another owner. The feed keeps its positions. Requires the role `administrator` and
+    feature level 12.
+    """
+
 class FeedsAsyncStub:
     """A feed is a durable subscription whose consumer is the cluster: it copies each matching record to
-    a queue exactly once, for competing consumers on any protocol. It pauses while the queue is full.
+    a queue exactly once, for competing consumers on any protocol. It pauses while the queue is full,
+    and in each topic that its owner may not read. The owner is at first the user who creates it.
     `PubSub` lists and deletes feeds like other subscriptions. Any node can handle any call.
 
     A message has its record's key, value and headers, and the headers "kontiki.source.topic",
@@ -82,9 +92,18 @@ class FeedsAsyncStub:
     repeated call never skips another one. The record stays in its topic.
     """
 
+    SetFeedOwner: grpc.aio.UnaryUnaryMultiCallable[
+        kontiki.v1.feeds_pb2.SetFeedOwnerRequest,
+        kontiki.v1.feeds_pb2.SetFeedOwnerResponse,
+    ]
+    """Gives a feed another owner. The feed keeps its positions. Requires the role `administrator` and
+    feature level 12.
+    """
+
 class FeedsServicer(metaclass=abc.ABCMeta):
     """A feed is a durable subscription whose consumer is the cluster: it copies each matching record to
-    a queue exactly once, for competing consumers on any protocol. It pauses while the queue is full.
+    a queue exactly once, for competing consumers on any protocol. It pauses while the queue is full,
+    and in each topic that its owner may not read. The owner is at first the user who creates it.
     `PubSub` lists and deletes feeds like other subscriptions. Any node can handle any call.
 
     A message has its record's key, value and headers, and the headers "kontiki.source.topic",
@@ -118,6 +137,16 @@ class FeedsServicer(metaclass=abc.ABCMeta):
         """Omits the record at which a feed is paused because the queue refuses it as invalid or too
         large. Fails with FAILED_PRECONDITION unless the feed is paused at exactly that record, so a
         repeated call never skips another one. The record stays in its topic.
+        """
+
+    @abc.abstractmethod
+    def SetFeedOwner(
+        self,
+        request: kontiki.v1.feeds_pb2.SetFeedOwnerRequest,
+        context: _ServicerContext,
+    ) -> typing.Union[kontiki.v1.feeds_pb2.SetFeedOwnerResponse, collections.abc.Awaitable[kontiki.v1.feeds_pb2.SetFeedOwnerResponse]]:
+        """Gives a feed another owner. The feed keeps its positions. Requires the role `administrator` and
+        feature level 12.
         """
 
 def add_FeedsServicer_to_server(servicer: FeedsServicer, server: typing.Union[grpc.Server, grpc.aio.Server]) -> None: ...

@@ -9,7 +9,8 @@ use kontiki_storage::id::{PartitionId, ShardId, SubscriptionId, TopicId};
 use kontiki_storage::memory::Disk;
 
 use super::*;
-use crate::feeds::{FeedFilter, TextMatch};
+use crate::diagnosis::Query;
+use crate::feeds::{FeedFilter, NewOwner, TextMatch};
 use crate::subscriptions::{SubscribeParams, candidate_topics, compile_pattern, matching_topics};
 use crate::tests::node::node_of_release;
 use crate::tests::routes::{ann, rule};
@@ -131,9 +132,18 @@ async fn a_later_topic_is_copied_only_once_the_creator_may_read_it() {
     assert_eq!(take_bodies(&node, 1).await, ["1"]);
 }
 
+/// Returns the texts of the findings about the feed.
+async fn findings(node: &TestNode) -> Vec<String> {
+    // The statistics are sampled.
+    tokio::time::sleep(Duration::from_secs(30)).await;
+    let query = Query { name: "f", ..Query::default() };
+    let all = Box::pin(node.session.diagnose(&query)).await.unwrap().findings;
+    all.iter().map(|it| it.symptom.text()).collect()
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_feed_pauses_when_its_creator_is_demoted_or_deleted() {
-    for role in ["reader", "administrator"] {
+    for (role, pattern) in [("reader", "t"), ("reader", "*"), ("administrator", "t")] {
         let node = node_with_queue(&[]).await;
         let user = |name: &str, role: &str| NewUser {
             name: name.to_owned(),
@@ -149,9 +159,10 @@ async fn a_feed_pauses_when_its_creator_is_demoted_or_deleted() {
         node.session.create_user(user("root", "administrator")).await.unwrap();
         node.session.create_user(user("ann", role)).await.unwrap();
         let rules = ["allow create subscription f", "allow write queue q"];
-        ann(&node, &rules).await.create_feed(pattern_feed("*")).await.unwrap();
+        ann(&node, &rules).await.create_feed(pattern_feed(pattern)).await.unwrap();
 
         node.session.alter_user(set_roles(Vec::new())).await.unwrap();
+        assert!(findings(&node).await[0].contains(r#"its owner "ann" may not read"#));
         produce(&node, "t", 0..1).await;
         wait_for(&node, |it| it.error.contains("may not read")).await;
         assert_nothing_follows(&node).await;
@@ -164,6 +175,21 @@ async fn a_feed_pauses_when_its_creator_is_demoted_or_deleted() {
         produce(&node, "t", 1..2).await;
         wait_for(&node, |it| it.error.contains("is deleted")).await;
         assert_nothing_follows(&node).await;
+        assert_eq!(node.session.paused_feeds_of("ann"), ["f"]);
+
+        let owner = |user: &str| NewOwner::User(user.to_owned());
+        assert_eq!(
+            node.session.set_feed_owner("f", owner("x")).await.unwrap_err().kind,
+            Kind::Invalid
+        );
+        let taken = ann(&node, &["allow alter subscription f"])
+            .await
+            .set_feed_owner("f", owner("ann"))
+            .await;
+        assert_eq!(taken.is_ok(), role == "administrator");
+        node.session.set_feed_owner("f", owner("root")).await.unwrap();
+        assert_eq!(take_bodies(&node, 1).await, ["1"]);
+        assert_eq!(findings(&node).await, [""; 0]);
     }
 }
 

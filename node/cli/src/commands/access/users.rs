@@ -182,10 +182,7 @@ pub(in crate::commands) async fn run(
         }
         UserCommand::Alter(args) => alter(&admin, args, json).await,
         UserCommand::List => list(&admin, json).await,
-        UserCommand::Delete { name } => {
-            admin.delete_user(v1::DeleteUserRequest { name: name.clone() }).await?;
-            print_result(json, &format!("Deleted user {name}"), || json!({ "user": name }))
-        }
+        UserCommand::Delete { name } => delete(&admin, name, json).await,
         UserCommand::CreateKey { name } => {
             let request = v1::CreateAccessKeyRequest { user: name.clone() };
             let v1::CreateAccessKeyResponse { id, secret } =
@@ -277,6 +274,20 @@ async fn alter(admin: &Admin, args: AlterArgs, json: bool) -> Result<(), Command
         admin.latest().set_user_origin(origin).await?;
     }
     print_result(json, &format!("Updated user {name}"), || json!({ "user": name }))
+}
+
+async fn delete(admin: &Admin, name: String, json: bool) -> Result<(), CommandError> {
+    let request = latest::DeleteUserRequest { name: name.clone() };
+    let feeds = admin.latest().delete_user(request).await?.paused_feeds;
+    if json {
+        return output::json(&json!({ "user": name, "paused_feeds": feeds }));
+    }
+    output::line(&format!("Deleted user {name}"))?;
+    feeds.iter().try_for_each(|feed| {
+        output::line(&format!(
+            "Paused feed {feed}: run `kontiki subscription set-owner {feed} USER`, or delete it"
+        ))
+    })
 }
 
 async fn list(admin: &Admin, json: bool) -> Result<(), CommandError> {

@@ -1,7 +1,7 @@
 //! The user with whose permissions a feed reads.
 
 use kontiki_state::catalog::access::{PRINCIPAL_BYTES_MAX, ROLES_MAX};
-use kontiki_state::catalog::{Catalog, FeedOwner};
+use kontiki_state::catalog::{Catalog, FeatureLevel, FeedOwner};
 use serde::{Deserialize, Serialize};
 
 use super::is_default;
@@ -46,7 +46,11 @@ impl Owner {
                  roles"
             )));
         }
-        let created_ms = match current.filter(|it| it.user == user) {
+        // A file may have named the user before its creation.
+        let can_change =
+            catalog.cluster().is_some_and(|it| it.feature_level >= FeatureLevel::FEED_OWNERS);
+        let is_pending = |it: &FeedOwner| can_change && it.created_ms.is_none() && roles.is_empty();
+        let created_ms = match current.filter(|it| it.user == user && !is_pending(it)) {
             Some(same) => same.created_ms,
             None if deleted => Some(NEVER_CREATED_MS),
             None => created_ms(&user, catalog),

@@ -1,6 +1,6 @@
 //! Durable subscriptions and feeds, including KurrentDB's persistent subscriptions.
 
-use kontiki_broker::feeds::{CreateFeed, EventFilter, FeedFilter, NewFeed};
+use kontiki_broker::feeds::{CreateFeed, EventFilter, FeedFilter, NewFeed, NewOwner};
 use kontiki_broker::subscriptions::{
     NewSubscription, PatternSyntax, Start, compile_pattern, matching_topics,
 };
@@ -245,19 +245,31 @@ impl<const IS_FEED: bool> Object for Subscription<IS_FEED> {
         let syntax = self.syntax.filter(|syntax| *syntax != Syntax::Nats);
         let mut new = Self { from: old.from.clone(), syntax, ..self.clone() };
         (new.filter, new.filter_language) = filter::exported(command.filter.as_ref());
-        new.owner = self.owner(catalog)?.map(|it| Owner::of(it, catalog));
+        let owner = self.owner(catalog)?;
+        new.owner = owner.clone().map(|it| Owner::of(it, catalog));
         new.no_owner |= old.no_owner
             && new.owner.is_none()
             && new.pattern.as_deref().is_some_and(has_wildcards);
         let (mut edit, name) = (Edit::between(Some(&old), &new, &[]), self.name());
         let label = std::mem::replace(&mut new.label, old.label.clone());
+        new.owner.clone_from(&old.owner);
+        let no_owner = std::mem::replace(&mut new.no_owner, old.no_owner);
         let can_change_filters = IS_FEED && require_level("a filter", catalog).is_ok();
         if old != new && !(can_change_filters && old == new.with_filters_of(&old)) {
             let loss = "it is replaced and starts again, skipping or repeating records";
             edit.report.warnings.extend(missing_source(&command, catalog));
             delete(&mut edit, name, loss);
-            create(&mut edit, command, new.no_owner);
+            create(&mut edit, command, no_owner);
             return Ok(edit);
+        }
+        if owner.as_ref() != found.and_then(|row| row.feed.as_ref()?.owner.as_ref()) {
+            if edit.report.differences.is_empty() {
+                edit.report.differences.push("owner: now the stored user of that name".to_owned());
+            }
+            let name = name.clone();
+            let command = Command::SetFeedOwner(name.clone(), owner.clone().map(Box::new));
+            let owner = NewOwner::Defined(owner);
+            edit.step(command, async move |session| session.set_feed_owner(&name, owner).await);
         }
         if old != new {
             let (filter, events) = (command.filter, command.feed.unwrap_or_default().events);

@@ -8,11 +8,14 @@ use kontiki_state::catalog::FeedOwner;
 use super::*;
 
 fn file(keys: &str) -> Vec<String> {
-    texts(&format!(
-        "queue = [{{ name = 'q' }}]
+    owned(
+        "shop",
+        &format!(
+            "queue = [{{ name = 'q' }}]
         feed = [{{ name = 'f', queue = 'q', {keys} }}]
         rule = [{{ who = 'everybody', deny = ['read'], kind = 'topic', name = 'wages' }}]"
-    ))
+        ),
+    )
 }
 
 async fn start_with_ann() -> Session {
@@ -38,7 +41,7 @@ async fn a_replaced_or_copied_feed_keeps_its_owner() {
     converge(&first, &file("pattern = '*', owner.user = 'ann'"), None).await;
     assert!(converge(&first, &file("pattern = '*'"), None).await.is_empty());
     assert_eq!(converge(&first, &file("pattern = 'a.*'"), None).await.len(), 1);
-    let changes = converge(&second, &exported(&first).await, None).await;
+    let changes = converge(&second, &with_owner("shop", exported(&first).await), None).await;
     let kinds: Vec<_> = changes.iter().map(|it| it.definition.kind()).collect();
     assert_eq!(kinds, ["queue", "rule", "feed"]);
     for session in [&first, &second] {
@@ -47,12 +50,37 @@ async fn a_replaced_or_copied_feed_keeps_its_owner() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_change_of_the_owner_does_not_replace_the_feed() {
+    for pattern in ["pattern = 't'", "pattern = '*'"] {
+        let session = start_with_ann().await;
+        let id = async || copy(&session).await.unwrap().subscription_named("f").unwrap().id;
+        converge(&session, &file(pattern), None).await;
+        let before = id().await;
+        let changes =
+            converge(&session, &file(&format!("{pattern}, owner.user = 'ann'")), None).await;
+        assert!(matches!(&changes[..], [it] if it.report.data_loss.is_empty()), "{changes:#?}");
+        assert_eq!((id().await, owner(&session).await), (before, ("ann".to_owned(), true)));
+        assert!(exported(&session).await.concat().contains(r#""owner":{"user":"ann"}"#));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_owner_who_is_created_later_gets_the_feed_at_the_next_apply() {
+    let (session, file) = (start().await, file("pattern = 't', owner.user = 'ann'"));
+    converge(&session, &file, None).await;
+    let (name, password) = ("ann".to_owned(), "long-enough".to_owned());
+    session.create_user(NewUser { name, password, roles: Vec::new(), quota: None }).await.unwrap();
+    assert_eq!(converge(&session, &file, None).await.len(), 1);
+    assert_eq!(owner(&session).await, ("ann".to_owned(), true));
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_feed_of_a_deleted_user_gets_no_new_owner() {
     let (first, second) = (start_with_ann().await, start_with_ann().await);
     converge(&first, &file("pattern = '*', owner.user = 'ann'"), None).await;
     Box::pin(first.delete_user("ann".to_owned())).await.unwrap();
     converge(&first, &file("pattern = 'a.*', owner.user = 'ann'"), None).await;
-    converge(&second, &exported(&first).await, None).await;
+    converge(&second, &with_owner("shop", exported(&first).await), None).await;
     for session in [&first, &second] {
         assert_eq!(owner(session).await, ("ann".to_owned(), false));
     }
@@ -67,7 +95,7 @@ async fn start_as_ann(role: &str) -> Session {
     let ann = NewUser { name, password, roles: vec![role.to_owned()], quota: None };
     Box::pin(node.session().create_user(ann)).await.unwrap();
     let rules = "rule = [{ who = 'ann', allow = ['all'], kind = 'subscription', name = '*' }]";
-    converge(&node.session(), &texts(rules), None).await;
+    create(&node.session(), rules).await;
     let login = node.broker.authenticator().authenticate(Credentials::Certificate("ann"), None);
     node.broker.session(Listener::unnamed(Protocol::Grpc), login.await.unwrap().client)
 }

@@ -1,7 +1,7 @@
 //! `kontiki.v1.Feeds`.
 
 use kontiki_broker::Error;
-use kontiki_broker::feeds::{CreateFeed, FeedPartition};
+use kontiki_broker::feeds::{CreateFeed, FeedPartition, NewOwner};
 use kontiki_proto::latest as v1;
 use kontiki_proto::latest::feeds_server::Feeds;
 
@@ -15,6 +15,7 @@ calls! {
         timed self::create_feed(CreateFeedRequest) -> CreateFeedResponse;
         timed self::describe_feed(DescribeFeedRequest) -> DescribeFeedResponse;
         timed self::skip_feed_record(SkipFeedRecordRequest) -> SkipFeedRecordResponse;
+        timed self::set_feed_owner(SetFeedOwnerRequest) -> SetFeedOwnerResponse;
     }
 }
 
@@ -36,6 +37,7 @@ async fn describe_feed(
     let (feed, partitions) = service.session.describe_feed(&name).await?;
     let mut response = v1::DescribeFeedResponse::default();
     (response.pattern, response.queue) = (feed.pattern, feed.queue);
+    response.owner = feed.owner.unwrap_or_default();
     response.partitions = partitions.into_iter().map(partition_to_wire).collect();
     Ok(response)
 }
@@ -49,6 +51,15 @@ async fn skip_feed_record(
     fields::non_empty("topic", topic)?;
     service.session.skip_feed_record(name, topic, request.partition, request.offset).await?;
     Ok(v1::SkipFeedRecordResponse::default())
+}
+
+async fn set_feed_owner(
+    service: &Service,
+    request: v1::SetFeedOwnerRequest,
+) -> Result<v1::SetFeedOwnerResponse, Error> {
+    fields::non_empty("subscription", &request.subscription)?;
+    service.session.set_feed_owner(&request.subscription, NewOwner::User(request.user)).await?;
+    Ok(v1::SetFeedOwnerResponse::default())
 }
 
 fn feed_from_wire(request: v1::CreateFeedRequest) -> Result<CreateFeed, Error> {

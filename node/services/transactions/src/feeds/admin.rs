@@ -19,7 +19,7 @@ use kontiki_storage::id::{PartitionId, ShardId, SubscriptionId, TopicId};
 use tokio::time::Instant;
 
 use crate::feeds::Feeds;
-use crate::feeds::request::{CreateFeed, FeedInfo, FeedPartition, NewFeed};
+use crate::feeds::request::{CreateFeed, FeedInfo, FeedPartition, NewFeed, NewOwner};
 
 impl Feeds {
     /// Creates a feed from all topics that match a pattern. With an `owner`, it copies only from
@@ -103,6 +103,28 @@ impl Feeds {
         CompiledFilter::new(&change.events)?;
         check_filter(change.filter.as_ref())?;
         self.alter(Command::SetFeedFilter(Box::new(change))).await
+    }
+
+    /// Replaces the owner of a feed, which keeps its positions.
+    ///
+    /// # Errors
+    /// The feed or the user does not exist, or the catalog is unavailable.
+    #[boxed]
+    pub async fn set_owner(&self, name: &str, owner: NewOwner) -> Result<(), Error> {
+        self.node.require_level(FeatureLevel::FEED_OWNERS, "changes of a feed's owner")?;
+        let owner = match owner {
+            NewOwner::Defined(owner) => owner,
+            NewOwner::User(user) => {
+                self.node.ensure_current_catalog(self.node.default_deadline()).await?;
+                let found = self.node.catalog.read(|it| Some(it.access().user(&user)?.created_ms));
+                if found.is_none() {
+                    let expected = "the name of a stored user: run `kontiki user create` first";
+                    return Err(Error::invalid("user", format_args!("{user:.255}"), expected));
+                }
+                Some(FeedOwner { user, roles: Vec::new(), created_ms: found })
+            }
+        };
+        self.alter(Command::SetFeedOwner(name.to_owned(), owner.map(Box::new))).await
     }
 
     async fn alter(&self, command: Command) -> Result<(), Error> {

@@ -141,6 +141,7 @@ impl Copier {
     /// Reads once, and copies the records that match.
     async fn pass(&mut self) -> Result<Progress, Error> {
         let service = Arc::clone(&self.service);
+        self.source.follow_changes(&service.node);
         self.source.authorize(&service.node)?;
         service.queues.queue(&self.source.feed().queue)?;
         let _permit = service.active.acquire().await.expect("the semaphore is never closed");

@@ -1,7 +1,7 @@
 //! The requests of the feed service and their results.
 
 use kontiki_log::subscriptions::NewSubscription;
-use kontiki_state::catalog::{Feed, Subscription};
+use kontiki_state::catalog::{Feed, FeedOwner, Subscription};
 use kontiki_state::event_filter::EventFilter;
 
 /// A request to create a feed from all topics that match a pattern.
@@ -35,6 +35,15 @@ pub struct NewFeed {
     pub label: String,
 }
 
+/// The next owner of a feed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum NewOwner {
+    /// The stored user with this name, who must exist.
+    User(String),
+    /// Any identity, or none, as a file of definitions can name it.
+    Defined(Option<FeedOwner>),
+}
+
 /// The definition of a feed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct FeedInfo {
@@ -52,14 +61,18 @@ pub struct FeedInfo {
     pub start_offset: Option<u64>,
     /// Creation time, in milliseconds since 1970.
     pub created_ms: i64,
+    /// The name of the user whose permissions limit what the feed copies.
+    pub owner: Option<String>,
 }
 
 impl FeedInfo {
     /// Returns `None` if the subscription is not a feed.
     pub(crate) fn of(row: &Subscription) -> Option<Self> {
-        let Feed { queue, events, label, start_offset, .. } = Feed::clone(row.feed.as_ref()?);
+        let Feed { queue, events, label, start_offset, owner, .. } =
+            Feed::clone(row.feed.as_ref()?);
         let (name, pattern) = (row.name.clone(), row.pattern.clone());
-        Some(Self { name, pattern, queue, events, label, start_offset, created_ms: row.created_ms })
+        let (created_ms, owner) = (row.created_ms, owner.map(|it| it.user));
+        Some(Self { name, pattern, queue, events, label, start_offset, created_ms, owner })
     }
 }
 

@@ -23,7 +23,7 @@ use tokio::time::Instant;
 
 use crate::feeds::message::Converter;
 use crate::feeds::share;
-use crate::feeds::{Feeds, is_persistent};
+use crate::feeds::{Feeds, OwnerDenial, is_persistent};
 
 /// Maximum number of matching records of one read. A stored batch can have far more.
 pub(super) const RECORDS_MAX: usize = 4_000;
@@ -109,20 +109,10 @@ impl Source {
         if self.permitted.as_ref().is_some_and(|known| Arc::ptr_eq(known, &access)) {
             return Ok(());
         }
-        let (user, topic) = (&owner.user, &self.topic);
-        if !kontiki_access::is_feed_owner_active(&access, owner) {
-            let detail = format!(
-                "{user:?}, who created the feed, is deleted or disabled; enable the user, or \
-                 create the feed again as another one"
-            );
-            return Err(Error::new(Kind::Denied, Code::NOT_PERMITTED, detail));
-        }
-        if !kontiki_access::feed_may_read(&access, owner, topic) {
-            let detail = format!(
-                "{user:?}, who created the feed, may not read topic {topic:?}; an administrator \
-                 can allow it with `kontiki rule allow`"
-            );
-            return Err(Error::new(Kind::Denied, Code::NOT_PERMITTED, detail));
+        let is_active = kontiki_access::is_feed_owner_active(&access, owner);
+        if !is_active || !kontiki_access::feed_may_read(&access, owner, &self.topic) {
+            let denial = OwnerDenial { user: owner.user.clone(), is_active };
+            return Err(Error::new(Kind::Denied, Code::NOT_PERMITTED, denial.to_string()));
         }
         self.permitted = Some(access);
         Ok(())
@@ -190,9 +180,11 @@ impl Source {
         let (filter, is_uncommitted) = (self.row.filter.clone(), self.is_uncommitted(reading.node));
         let select = Select { partitions, filter, max_bytes, is_uncommitted, ..Select::default() };
         let ReadOutput { response, payloads } = service.log.serve_select(reading, &select).await?;
-        if self.follow_filters(reading.node) {
+        if self.follow_changes(reading.node) {
             return Ok(Selection { next: offset, ..Selection::default() });
         }
+        // The permission may have ended while this read waited for its turn.
+        self.authorize(reading.node)?;
         let mut selection = match call::Select::parse(response)?.pop() {
             Some(SelectedPart::Done(selected)) if selected.next_offset > offset => {
                 self.decode(selected, payloads, max_records.min(RECORDS_MAX))
@@ -209,16 +201,17 @@ impl Source {
         Ok(selection)
     }
 
-    /// Takes over the feed's current filters, and returns whether they have changed. Called after a
-    /// read, so that no record that was written after a change meets the earlier filters.
-    fn follow_filters(&mut self, node: &Node) -> bool {
+    /// Takes over the feed's current filters and owner, and returns whether they have changed. Also
+    /// called after a read, so that no record that was written after a change meets the old ones.
+    pub(crate) fn follow_changes(&mut self, node: &Node) -> bool {
+        let Feed { events, owner, .. } = self.feed();
         let differs = |row: &&Subscription| {
             row.filter != self.row.filter
-                || row.feed.as_ref().is_some_and(|feed| feed.events != self.feed().events)
+                || row.feed.as_ref().is_some_and(|it| it.events != *events || it.owner != *owner)
         };
         let changed = node.catalog.read(|it| it.subscription(self.row.id).filter(differs).cloned());
         let Some(row) = changed else { return false };
-        (self.row, self.events) = (Arc::new(row), None);
+        (self.row, self.events, self.permitted) = (Arc::new(row), None, None);
         true
     }
 

@@ -45,6 +45,7 @@ pub(super) fn check(catalog: &Catalog, command: &Command) -> Result<(), Rejectio
             | Command::DeleteSubscription { .. }
             | Command::SetFeedLabel { .. }
             | Command::SetFeedFilter(_)
+            | Command::SetFeedOwner(..)
             | Command::Schemas(_)
     );
     // A standby grows with its primary.
@@ -181,6 +182,9 @@ fn finish(
     }
     contents.exchanges.into_values().for_each(|exchange| catalog.put_exchange(exchange, batch));
     contents.bindings.into_values().for_each(|binding| catalog.put_binding(binding, batch));
+    if catalog.require_cluster()?.feature_level >= FeatureLevel::FEED_OWNERS {
+        contents.subscriptions.values_mut().for_each(|row| access.keep_owner(catalog, row));
+    }
     contents.subscriptions.into_values().for_each(|row| catalog.put_subscription(row, batch));
     access.add_to(catalog, batch);
     contents.parameters.into_values().for_each(|row| catalog.put_parameter(row, batch));

@@ -9,7 +9,7 @@ use crate::catalog::access::{Password, Role, RuleRow, RuleSubject, User, can_hav
 use crate::catalog::backup::without_secrets;
 use crate::catalog::client_quota::ClientQuota;
 use crate::catalog::restoring::decode;
-use crate::catalog::{Catalog, Cluster, Component, FeatureLevel, Origin, Parameter};
+use crate::catalog::{Catalog, Cluster, Component, FeatureLevel, Origin, Parameter, Subscription};
 use crate::rejection::Rejection;
 use crate::restore::RestoredRow;
 
@@ -77,6 +77,18 @@ impl AccessRows {
             access.users = access.users.into_iter().map(without_secrets).collect();
         }
         Ok(access)
+    }
+
+    /// Gives a feed of the backup to the existing user who takes the place of its owner. Otherwise
+    /// the owner would count as deleted, and the feed would pause.
+    pub(super) fn keep_owner(&self, catalog: &Catalog, row: &mut Subscription) {
+        let Some(owner) = row.feed.as_mut().and_then(|feed| feed.owner.as_mut()) else { return };
+        let Some(existing) = catalog.access().user(&owner.user) else { return };
+        let is_owner =
+            |it: &&User| it.name == owner.user && Some(it.created_ms) == owner.created_ms;
+        if self.users.iter().find(is_owner).is_some_and(|it| !it.disabled) {
+            owner.created_ms = Some(existing.created_ms);
+        }
     }
 
     /// If an existing access rule and a different rule in the backup have the same number,

@@ -5,8 +5,8 @@ use kontiki_storage::id::SubscriptionId;
 
 use crate::catalog::command::CreateSubscription;
 use crate::catalog::{
-    Catalog, FEED_LABEL_BYTES_MAX, FeatureLevel, Feed, FeedFilter, PATTERN_BYTES_MAX, Reply,
-    SUBSCRIPTIONS_MAX, Subscription, validate_name, validate_queue_name,
+    Catalog, FEED_LABEL_BYTES_MAX, FeatureLevel, Feed, FeedFilter, FeedOwner, PATTERN_BYTES_MAX,
+    Reply, SUBSCRIPTIONS_MAX, Subscription, validate_name, validate_queue_name,
 };
 use crate::codec;
 use crate::filter::{FILTER_BYTES_MAX, FilterText};
@@ -110,6 +110,21 @@ pub(super) fn set_filter(
     alter_feed(catalog, &change.name, batch, |filter, feed| {
         (*filter, feed.events) = (change.filter.clone(), change.events.clone());
     })
+}
+
+pub(super) fn set_owner(
+    catalog: &mut Catalog,
+    name: &str,
+    owner: Option<&FeedOwner>,
+    batch: &mut WriteBatch,
+) -> Result<Reply, Rejection> {
+    let level = catalog.require_cluster()?.feature_level;
+    level.require(FeatureLevel::FEED_OWNERS, "changes of a feed's owner")?;
+    if find(catalog, name)?.feed.as_ref().is_some_and(|feed| feed.is_exact) {
+        let expected = "a feed that is not part of a persistent subscription or share group";
+        return Err(Rejection::invalid("subscription", name, expected));
+    }
+    alter_feed(catalog, name, batch, |_, feed| feed.owner = owner.cloned())
 }
 
 /// Marks the share group's feed whose queue has this name, if there is one.
