@@ -18,6 +18,8 @@ pub struct UserAccess {
     pub user: Option<Arc<User>>,
     /// Whether this node's administrator file lists the name.
     pub is_file_administrator: bool,
+    /// Whether a restore or an import left the user with a password that nothing matches.
+    pub has_lost_password: bool,
     /// The rules for the name, the stored user's roles and everybody, sorted by number.
     pub rules: Vec<Arc<RuleRow>>,
     /// RabbitMQ-style permissions: the virtual host, and the patterns in JSON.
@@ -63,13 +65,15 @@ impl Authenticator {
         let (access, is_file_administrator) =
             (self.access(), self.secrets().is_administrator(name));
         let user = access.user(name).map(|it| self.node().catalog.read(|all| all.with_origin(it)));
+        let has_lost_password =
+            access.user(name).is_some_and(|it| it.password.is_some() && !it.has_password());
         let roles = user.as_ref().map_or(&[][..], |user| &user.roles);
         let mut rules = self.rules();
         rules.retain(|row| applies_to(&row.rule, name, roles));
         let permissions = access.permissions(name);
         let permissions =
             permissions.map(|row| (row.key.host.clone(), row.value.clone())).collect();
-        UserAccess { user, is_file_administrator, rules, permissions }
+        UserAccess { user, is_file_administrator, has_lost_password, rules, permissions }
     }
 
     /// Returns what this node would decide for a client, and why.

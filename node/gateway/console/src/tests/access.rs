@@ -83,7 +83,6 @@ async fn users_are_listed_with_kinds_of_credentials_but_no_secrets() {
         "name": "ann", "is_stored": true, "is_file_administrator": false, "roles": ["reader"],
         "is_disabled": false, "has_password": true, "access_keys": 1, "connections": 0,
         "limits": { "connections": 5, "requests_per_s": 0, "bytes_per_s": 0 }, "origin": "local",
-        "has_lost_password": false,
     });
     assert_eq!(view["rows"][0], expected);
     assert_eq!(node.names("/api/access/users?role=administrator", ROOT).await, ["root"]);

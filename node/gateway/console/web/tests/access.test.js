@@ -2,8 +2,10 @@
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
+import { appendFileSync } from 'node:fs';
 import { connect as connectHttp2 } from 'node:http2';
 import { connect } from 'node:net';
+import { join } from 'node:path';
 import { test } from 'node:test';
 import { check, eventually, MARKUP, PASSWORD, useCluster } from './fixture.js';
 
@@ -191,7 +193,7 @@ test('a user and a rule made in the browser take effect', async (t) => {
   await page.getByRole('combobox', { name: 'Operation' }).selectOption('write');
   await page.getByLabel('Resource name').fill('orders.new');
   await button(page, 'Check').click();
-  await decision.getByText('Denied because nothing allows it.').waitFor();
+  await decision.getByText('Denied with a password: nothing allows it').waitFor();
   assert.throws(send, /permission denied/);
 
   dialog = await open(page, 'Add rule');
@@ -201,7 +203,7 @@ test('a user and a rule made in the browser take effect', async (t) => {
   await dialog.getByLabel('Resource name').fill('orders.*');
   await check(page, 'access-add-rule');
   await confirm(dialog, 'Add');
-  await decision.getByText(/Allowed by rule \d+: allow role:couriers write queue/).waitFor();
+  await decision.getByText(/Allowed .*: rule \d+ allows it: allow role:couriers write/).waitFor();
   await eventually(send);
   await row(page, 'role couriers').waitFor();
   await check(page, 'access-user');
@@ -212,7 +214,7 @@ test('a user and a rule made in the browser take effect', async (t) => {
   await page.getByText('20 connections').waitFor();
 
   await confirm(await open(page, 'Disable'), 'Disable');
-  await decision.getByText('Denied because the user is disabled.').waitFor();
+  await decision.getByText(/Denied .*: the login is refused: .* is disabled/).waitFor();
   await eventually(() => assert.throws(send, /disabled/));
   await confirm(await open(page, 'Enable'), 'Enable');
 
@@ -223,7 +225,7 @@ test('a user and a rule made in the browser take effect', async (t) => {
   await dialog.getByLabel('couriers').uncheck();
   await dialog.getByLabel('writer').check();
   await confirm(dialog, 'Save');
-  await decision.getByText('Allowed by the built-in role writer.').waitFor();
+  await decision.getByText(/Allowed .*: the built-in role writer allows it/).waitFor();
   await eventually(send);
 
   dialog = await open(page, 'Set password');
@@ -244,6 +246,84 @@ test('a user and a rule made in the browser take effect', async (t) => {
   await link(page.getByRole('navigation', { name: 'Sections' }), 'Rules').click();
   await row(page, 'role fulfilment').waitFor();
   await check(page, 'access-rules');
+});
+
+test('the check asks again, and answers for a kind of login', async (t) => {
+  const page = await cluster.open(t, '/access?user=warehouse');
+  const decision = page.getByRole('status', { name: 'Decision' });
+  await page.getByLabel('Resource name').fill(' orders.old ');
+  await button(page, 'Check').click();
+  await decision.getByText('Allowed with a password').waitFor();
+  // A hidden page does not poll, so only the button can bring the new answer.
+  await page.evaluate(() => Object.defineProperty(document, 'hidden', { value: true }));
+  const question = ['warehouse', 'read', 'queue', 'orders.old'];
+  const { rule } = cluster.json(['rule', 'deny', ...question]);
+  await eventually(() => assert.throws(() => cluster.cli(['rule', 'check', ...question])));
+  await button(page, 'Check').click();
+  await decision.getByText(`Denied with a password: rule ${rule} denies it`).waitFor();
+
+  await page.getByLabel('Resource name').fill('orders.new');
+  await page.getByRole('combobox', { name: 'Login' }).selectOption('certificate');
+  await button(page, 'Check').click();
+  await decision.getByText('Denied with a certificate: the login is refused').waitFor();
+  await page.getByRole('combobox', { name: 'Login' }).selectOption('token');
+  await page.getByLabel('Roles in the token').fill('other, reader');
+  await check(page, 'access-check-token');
+  await button(page, 'Check').click();
+  await decision.getByText(/with a token: the login is refused: this node accepts no/).waitFor();
+});
+
+test('forms drop the spaces around a name, and pages show those of existing names', async (t) => {
+  cluster.cli(['queue', 'create', 'padded ']);
+  const page = await cluster.open(t, '/queues?search=padded%20');
+  const shown = 'padded‹U+0020›';
+  await link(page, shown).waitFor();
+  let dialog = await open(page, 'Create queue');
+  await dialog.getByLabel('Name', { exact: true }).fill(' padded\u00a0');
+  await confirm(dialog, 'Create');
+  await page.getByRole('heading', { name: 'Queue padded', exact: true }).waitFor();
+
+  dialog = await open(page, 'Send message');
+  await dialog.getByLabel('Body').fill(' body ');
+  await dialog.getByLabel('Headers').fill('tenant = acme ');
+  const sent = page.waitForRequest('**/api/queue/send');
+  await button(dialog, 'Send').click();
+  const { value, headers } = (await sent).postDataJSON().content;
+  assert.deepEqual([value, headers], [' body ', [['tenant', 'acme']]]);
+
+  await page.goto(cluster.url('/messages'));
+  await page.getByRole('searchbox', { name: 'Id' }).fill(' job-2 ');
+  await button(page, 'Find').click();
+  await page.waitForURL('**/messages?id=job-2');
+
+  await page.goto(cluster.url('/access'));
+  dialog = await open(page, 'Create user');
+  await dialog.getByLabel('Name').fill('carl ');
+  await dialog.getByLabel('Password').fill(` ${PASSWORD} `);
+  const created = page.waitForRequest('**/api/access/user/create');
+  await confirm(dialog, 'Create');
+  assert.equal((await created).postDataJSON().password, ` ${PASSWORD} `);
+  await page.getByRole('heading', { name: 'User carl', exact: true }).waitFor();
+  dialog = await open(page, 'Add rule');
+  await dialog.getByLabel('User name').fill(' carl ');
+  await dialog.getByRole('checkbox', { name: 'read' }).check();
+  await dialog.getByLabel('Resource name').fill(`${shown} `);
+  await confirm(dialog, 'Add');
+  await row(page, shown).waitFor();
+  cluster.cli(['rule', 'check', 'carl', 'read', 'queue', 'padded ']);
+});
+
+test('a user whose name is also in the administrator file is described as such', async (t) => {
+  cluster.cli(['user', 'create', 'twin', '--new-password-file=-', '--role=reader'], PASSWORD);
+  appendFileSync(join(cluster.directory, 'administrator'), `\ntwin:${PASSWORD}\n`);
+  const page = await cluster.open(t, '/access?user=twin');
+  await page.getByText("Only the file's password is accepted").waitFor();
+  await page.getByText("administrator with the file's password; otherwise reader").waitFor();
+  const dialog = await open(page, 'Disable');
+  await dialog.getByText('does not affect the password in the administrator file').waitFor();
+  await confirm(dialog, 'Disable');
+  await page.getByText("the administrator file's password still works").waitFor();
+  await check(page, 'access-file-namesake');
 });
 
 test('a reader sees only their own connections, and no users', async (t) => {

@@ -23,8 +23,6 @@ struct Row<'a> {
     roles: &'a [String],
     is_disabled: bool,
     has_password: bool,
-    /// Whether a restore or an import left the user with a password that nothing matches.
-    has_lost_password: bool,
     /// `local`, `external` or `unknown`; null for a name that is not stored.
     origin: Option<&'static str>,
     access_keys: usize,
@@ -55,7 +53,6 @@ impl<'a> Row<'a> {
             roles: &user.roles,
             is_disabled: user.disabled,
             has_password: user.has_password(),
-            has_lost_password: user.password.is_some() && !user.has_password(),
             origin: user.origin.map(|origin| origin.name()),
             access_keys: user.keys.len(),
             limits: user.quota.map(limits),
@@ -118,6 +115,7 @@ pub(super) async fn describe(request: &ViewRequest<'_>) -> Result<String, Error>
     struct View<'a> {
         #[serde(flatten)]
         user: Row<'a>,
+        has_lost_password: bool,
         /// Each virtual host, with its patterns.
         permissions: Vec<(&'a str, serde_json::Value)>,
         /// The owners of those permissions that have one, by virtual host.
@@ -139,7 +137,8 @@ pub(super) async fn describe(request: &ViewRequest<'_>) -> Result<String, Error>
     let permissions: Vec<_> = permissions.collect();
     let owner = |host| Some((host, Owned::Permission(&name, host).owner(request.session)?));
     let owners = permissions.iter().filter_map(|(host, _)| owner(*host)).collect();
-    json(&View { user, permissions, owners, silent: &counts.unresponsive })
+    let has_lost_password = access.has_lost_password;
+    json(&View { user, has_lost_password, permissions, owners, silent: &counts.unresponsive })
 }
 
 pub(super) async fn create(request: &ViewRequest<'_>) -> Result<String, Error> {

@@ -60,7 +60,7 @@ pub(super) async fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
 pub(super) fn pairs(subject: &str, text: &str) -> Result<Vec<(String, String)>, Error> {
     let pair = |line: &str| match line.split_once('=') {
         Some((name, value)) if !name.trim().is_empty() => {
-            Ok((name.trim().to_owned(), value.to_owned()))
+            Ok((name.trim().to_owned(), value.trim().to_owned()))
         }
         _ => {
             let start: String = line.chars().take(100).collect();

@@ -4,7 +4,7 @@ import type { ComponentChildren, VNode } from 'preact';
 import { useEffect, useId, useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { toApiError } from '../api';
 import { useSession } from '../session';
-import { visibleName } from './content';
+import { enteredName } from './content';
 import { ErrorText, Name } from './text';
 
 interface DialogProps {
@@ -58,9 +58,15 @@ export function CloseButton({
 /** The values of a form's fields, by name. An unchecked checkbox is absent. */
 export type Values = Record<string, string>;
 
+/** Every edited text field holds a name, unless it has the attribute `data-verbatim`. */
 export function valuesOf(form: HTMLFormElement): Values {
   const entries = [...new FormData(form)].filter(([, value]) => typeof value === 'string');
-  return Object.fromEntries(entries) as Values;
+  const values = Object.fromEntries(entries) as Values;
+  for (const input of form.querySelectorAll<HTMLInputElement>('input:not([data-verbatim])')) {
+    const isEdited = ['text', 'search'].includes(input.type) && input.value !== input.defaultValue;
+    if (isEdited && input.name in values) values[input.name] = enteredName(input.value);
+  }
+  return values;
 }
 
 interface ActionProps {
@@ -127,7 +133,7 @@ function ActionForm(
         <button
           type="submit"
           class={isDestructive ? 'destructive' : 'primary'}
-          disabled={typeName !== undefined && ![typeName, visibleName(typeName)].includes(typed)}
+          disabled={typeName !== undefined && ![typed, enteredName(typed)].includes(typeName)}
           aria-busy={state.isBusy}
         >
           {confirm}

@@ -3,6 +3,7 @@
 import type { VNode } from 'preact';
 import { bytes } from '../format';
 import { Field, type Values } from './action';
+import { enteredName } from './content';
 import { EncodingFields } from './encoding';
 
 /** The largest message that any topic or queue accepts. */
@@ -52,7 +53,7 @@ function parseHeaders(text: string): [string, string][] {
   return lines.map((line) => {
     const at = line.indexOf('=');
     if (at < 1) throw new Error(`The header ${JSON.stringify(line)} is not name=value.`);
-    return [line.slice(0, at).trim(), line.slice(at + 1)];
+    return [line.slice(0, at).trim(), enteredName(line.slice(at + 1))];
   });
 }
 

@@ -18,8 +18,23 @@ export function visible(text: string): string {
     .replace(HIDDEN, (it) => ('\n\t'.includes(it) ? it : codePoint(it)));
 }
 
-/** Also replaces tabs and line ends, which would look like spaces in a name. */
-export const visibleName = (name: string): string => name.replace(HIDDEN, codePoint);
+/** Also replaces tabs and line ends, which look like spaces, and the spaces around a name. */
+export function visibleName(name: string): string {
+  const start = name.length - name.trimStart().length;
+  const end = start + name.trim().length;
+  const spaces = (text: string): string => text.replace(/./gs, codePoint);
+  const middle = name.slice(start, end).replace(HIDDEN, codePoint);
+  return spaces(name.slice(0, start)) + middle + spaces(name.slice(end));
+}
+
+/**
+ * Returns the name that was typed or pasted, without the spaces around it. It reverses
+ * `visibleName`, so a name that has such spaces can be copied from a page.
+ */
+export const enteredName = (text: string): string =>
+  text
+    .trim()
+    .replace(/‹U\+([0-9A-F]{4})›/g, (_, hex) => String.fromCharCode(Number.parseInt(hex, 16)));
 
 /** Indents JSON, or the beginning of it. Numbers are copied, because parsing would round them. */
 export function indentJson(json: string): string {

@@ -126,6 +126,7 @@ export function TextSearch({ text = '' }: { text?: string }): VNode {
     <Field label="Contains text">
       <input
         name="text"
+        data-verbatim
         size={16}
         maxLength={200}
         defaultValue={text}

@@ -77,7 +77,7 @@ function SettingField({ definition, value }: { definition: Definition; value: st
           ))}
         </select>
       ) : (
-        <input name={`setting.${name}`} autocomplete="off" defaultValue={value} />
+        <input name={`setting.${name}`} autocomplete="off" defaultValue={value} data-verbatim />
       )}
       {/* A text field drops line ends, which must not count as a change. */}
       <input type="hidden" name={`initial.${name}`} value={value.replace(/[\r\n]/g, '')} />

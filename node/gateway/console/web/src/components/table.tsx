@@ -5,6 +5,7 @@ import { useLayoutEffect, useRef } from 'preact/hooks';
 import { useApi } from '../api';
 import { count, UNKNOWN } from '../format';
 import { hrefWith, navigate, type Params, useQuery } from '../router';
+import { enteredName } from './content';
 import { Loaded } from './page';
 import { Unresponsive } from './text';
 
@@ -164,7 +165,7 @@ interface ListProps<T, Extra> extends Omit<TableProps<T>, 'rows'> {
 export function List<T, Extra = unknown>(props: ListProps<T, Extra>): VNode {
   const { path, params, intervalMs, empty, header, ...table } = props;
   const { search, sort, page, size } = useQuery();
-  const query = { ...params, search, sort, page, size };
+  const query = { ...params, search: search && enteredName(search), sort, page, size };
   const state = useApi<ListPage<T> & Extra>(path, query, { intervalMs, keepsData: true });
   const { found, total } = state.data ?? {};
   return (

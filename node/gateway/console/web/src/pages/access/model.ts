@@ -41,6 +41,9 @@ export interface Rule extends Owned {
 
 export const ADMINISTRATOR = 'administrator';
 
+/** Begins the name of a user that only the certificate with the rest of the name reaches. */
+export const CERTIFICATE_PREFIX = 'CN=';
+
 export const RIGHTS = ['read', 'browse', 'write', 'create', 'alter', 'delete', 'describe'];
 
 /** The kinds whose single resource has no name. */

@@ -1,6 +1,7 @@
 // Links and form fields that the parts of the access page share.
 
 import type { VNode } from 'preact';
+import { visibleName } from '../../components/content';
 import { Name } from '../../components/text';
 import { href } from '../../router';
 
@@ -26,7 +27,7 @@ export function Options({ values }: { values: string[] }): VNode {
     <>
       {values.map((value) => (
         <option key={value} value={value}>
-          {value}
+          {visibleName(value)}
         </option>
       ))}
     </>

@@ -8,6 +8,8 @@ import type { Access, User } from './model';
 import { Choices, chosen } from './parts';
 
 const PASSWORD_LENGTH_MIN = 8;
+/** Keeps the URL short. */
+const FEEDS_MAX = 20;
 
 function PasswordInput({ isRequired }: { isRequired: boolean }): VNode {
   return (
@@ -67,14 +69,24 @@ function ChangeLimits({ user, isAllowed }: { user: User; isAllowed: boolean }): 
 }
 
 export function UserActions({ user, access }: { user: User; access: Access }): VNode {
-  const { name, is_disabled } = user;
+  const { name, is_disabled, is_file_administrator } = user;
+  const affected = is_file_administrator ? 'access keys' : 'clients';
+  const fileCaution = is_file_administrator && (
+    <p class="caution">
+      This does not affect the password in the administrator file, which grants everything. To end
+      that access, delete its line from the file of each node.
+    </p>
+  );
   const isAllowed = access.can.alter;
   const alter = async (change: object): Promise<undefined> => {
     await post('access/user/alter', { name, ...change });
   };
   const remove = async (): Promise<undefined> => {
-    await post('access/user/delete', { name });
-    navigate('/access');
+    const { paused_feeds = [] } = await post<{ paused_feeds?: string[] }>('access/user/delete', {
+      name,
+    });
+    // This page loses its dialogs with the user, so the list of users names the feeds.
+    navigate(href('/access', { paused: paused_feeds.slice(0, FEEDS_MAX).join(' ') }));
   };
   return (
     <>
@@ -85,6 +97,7 @@ export function UserActions({ user, access }: { user: User; access: Access }): V
         onSubmit={(_, form) => alter({ roles: chosen(form, 'role') })}
       >
         <Choices legend="Roles" name="role" values={access.roles} checked={user.roles} />
+        {fileCaution}
       </Action>
       <Action
         label="Set password"
@@ -92,9 +105,17 @@ export function UserActions({ user, access }: { user: User; access: Access }): V
         isAllowed={isAllowed}
         onSubmit={({ password }) => alter({ password })}
       >
-        <Field label="New password" hint="Clients that logged in with the old one lose access.">
+        <Field
+          label="New password"
+          hint={
+            is_file_administrator
+              ? 'It is not accepted while the administrator file has this name.'
+              : 'The old password, and a token or certificate with this name, lose its rights.'
+          }
+        >
           <PasswordInput isRequired />
         </Field>
+        {fileCaution}
       </Action>
       <ChangeLimits user={user} isAllowed={isAllowed} />
       <Action
@@ -106,8 +127,9 @@ export function UserActions({ user, access }: { user: User; access: Access }): V
         <p>
           {is_disabled
             ? 'The user can log in again with the same credentials.'
-            : "The user's clients lose access at once. Credentials, roles and rules are kept."}
+            : `The user's ${affected} lose access at once. Credentials, roles and rules are kept.`}
         </p>
+        {!is_disabled && fileCaution}
       </Action>
       <Action
         label="Delete user"
@@ -117,10 +139,11 @@ export function UserActions({ user, access }: { user: User; access: Access }): V
         onSubmit={remove}
       >
         <p>
-          This deletes the user's password, access keys, role assignments and permissions in virtual
-          hosts. Rules for this name are kept, and still apply to a certificate, a token or a new
-          user with this name.
+          This deletes the user's password, access keys and role assignments, and the rules, Kafka
+          ACLs and permissions in virtual hosts that allow it something. Those that deny are kept.
+          Its feeds pause until they get another owner.
         </p>
+        {fileCaution}
       </Action>
     </>
   );

@@ -1,18 +1,21 @@
 // One user: their properties, the check of a permission, and everything that grants or denies one.
 
-import type { VNode } from 'preact';
+import type { ComponentChildren, VNode } from 'preact';
 import { ownerColumn } from '../../components/owner';
 import { Section } from '../../components/page';
 import { type Column, Table } from '../../components/table';
 import { Facts, Name, Unresponsive } from '../../components/text';
 import { Check } from './check';
-import type { Access, User } from './model';
+import { type Access, CERTIFICATE_PREFIX, type User } from './model';
+import { UserLink } from './parts';
 import { AddRule, Rules } from './rules';
 import { connections, credentials, limits, roles } from './users';
 
 type Permission = [host: string, patterns: Record<string, string> | null];
 
 export interface UserView extends User {
+  /** Whether a restore or an import left a password that nothing matches. */
+  has_lost_password?: boolean;
   permissions: Permission[];
   /** The owners of the permissions, by virtual host. */
   owners?: Record<string, string>;
@@ -30,22 +33,66 @@ const PERMISSION_COLUMNS: Column<Permission>[] = [
 ];
 
 const ORIGINS = {
-  local: 'local: a token with this name gets none of its roles or virtual host permissions',
-  external: 'external: a token with this name gets its roles and virtual host permissions',
+  local: 'local: a token with this name gets none of its rights',
+  external: 'external: a token with this name gets its rights',
   unknown: 'unknown, and treated as local',
 };
+
+function origin({ name, origin, is_file_administrator }: User): string | undefined {
+  if (!origin) return undefined;
+  const isReserved = is_file_administrator || name.startsWith(CERTIFICATE_PREFIX);
+  return isReserved ? `${origin}; a token with this name gets none of its rights` : ORIGINS[origin];
+}
+
+function certificate(user: UserView): ComponentChildren {
+  const { name } = user;
+  if (name.startsWith(CERTIFICATE_PREFIX)) {
+    return (
+      <>
+        with the common name <Name name={name.slice(CERTIFICATE_PREFIX.length)} />, it gets this
+        user's rights
+      </>
+    );
+  }
+  return (
+    <>
+      {user.has_password || user.has_lost_password || user.is_file_administrator
+        ? "with this name, it gets none of this user's rights, only those of "
+        : "with this name, it gets this user's rights unless the user administers, and those of "}
+      <UserLink user={CERTIFICATE_PREFIX + name} />
+    </>
+  );
+}
 
 function Summary({ user }: { user: UserView }): VNode {
   return (
     <>
-      {user.is_disabled && <p class="caution">This user is disabled and cannot log in.</p>}
-      {user.is_file_administrator && (
-        <p class="hint">This administrator is defined in the node's administrator file.</p>
+      {user.is_disabled && (
+        <p class="caution">
+          This user is disabled
+          {user.is_file_administrator
+            ? ", but the administrator file's password still works."
+            : ' and cannot log in.'}
+        </p>
       )}
+      {user.is_file_administrator &&
+        (user.is_stored ? (
+          <p class="caution">
+            The node's administrator file has this name too. Only the file's password is accepted,
+            and it grants everything. The roles, rules and limits here apply to this user's access
+            keys.
+          </p>
+        ) : (
+          <p class="hint">
+            This administrator is defined in the node's administrator file. Only the file's password
+            grants its rights.
+          </p>
+        ))}
       {!user.is_stored && !user.is_file_administrator && (
         <p class="hint">
-          The cluster has no user with this name. Its rules apply to a client whose certificate or
-          token has this name.
+          The cluster has no user with this name. Its rules apply to a client whose{' '}
+          {user.name.startsWith(CERTIFICATE_PREFIX) ? 'certificate' : 'certificate or token'} has
+          this name.
         </p>
       )}
       {user.origin === 'unknown' && (
@@ -55,12 +102,16 @@ function Summary({ user }: { user: UserView }): VNode {
           use <code>--external</code> instead.
         </p>
       )}
+      {user.has_lost_password && user.origin !== 'unknown' && (
+        <p class="caution">This user's password was not in the backup or export. Set a new one.</p>
+      )}
       <Unresponsive nodes={user.silent} />
       <div class="card">
         <Facts
           facts={[
             ['Roles', roles(user)],
-            ['Origin', user.origin ? ORIGINS[user.origin] : undefined],
+            ['Origin', origin(user)],
+            ['Client certificate', certificate(user)],
             ['Logs in with', credentials(user)],
             ['Limits on each node', limits(user)],
             ['Connections', connections(user)],

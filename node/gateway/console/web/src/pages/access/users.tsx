@@ -9,24 +9,29 @@ import { ADMINISTRATOR, type User } from './model';
 import { RoleLink, UserLink } from './parts';
 
 export function roles(user: User): ComponentChildren {
-  const all = new Set([...(user.is_file_administrator ? [ADMINISTRATOR] : []), ...user.roles]);
-  if (all.size === 0) return 'none';
-  return [...all].map((role, at) => (
+  const own = user.roles.map((role, at) => (
     <Fragment key={role}>
       {at > 0 && ', '}
       <RoleLink role={role} />
     </Fragment>
   ));
+  const stored = own.length > 0 ? own : 'none';
+  if (!user.is_file_administrator) return stored;
+  return (
+    <>
+      <RoleLink role={ADMINISTRATOR} />
+      {user.is_stored && <> with the file's password; otherwise {stored}</>}
+    </>
+  );
 }
 
 export function credentials(user: User): string {
   const kinds = [
     user.is_file_administrator && 'administrator file',
-    user.has_password && 'password',
+    user.has_password && !user.is_file_administrator && 'password',
     user.access_keys > 0 && plural(user.access_keys, 'access key'),
   ];
-  const isLocal = user.origin === 'local' || user.origin === 'unknown';
-  return kinds.filter(Boolean).join(', ') || `only a certificate${isLocal ? '' : ' or token'}`;
+  return kinds.filter(Boolean).join(', ') || 'no password or access key';
 }
 
 export function limits({ limits }: User): string {
@@ -58,7 +63,7 @@ const COLUMNS: Column<User>[] = [
   },
   {
     title: 'Origin',
-    hint: "A token gets a user's roles only if the user is external",
+    hint: "A token gets a user's rights only if the user is external",
     cell: ({ origin }) =>
       origin === 'unknown' ? <Badges notes={[{ level: 'warning', text: origin }]} /> : origin,
     isNeededBy: (user) => Boolean(user.origin),
@@ -70,9 +75,15 @@ const COLUMNS: Column<User>[] = [
 ];
 
 export function Users(): VNode {
-  const { role } = useQuery();
+  const { role, paused } = useQuery();
   return (
     <>
+      {paused && (
+        <p class="caution">
+          Paused feeds include <Name name={paused.replaceAll(' ', ', ')} />. See{' '}
+          <a href="/subscriptions">all subscriptions</a>.
+        </p>
+      )}
       {role && (
         <p>
           Users with the role <Name name={role} />.{' '}

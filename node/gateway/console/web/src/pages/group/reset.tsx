@@ -83,7 +83,7 @@ interface ResetState {
 }
 
 function preview(name: string, values: Values): Promise<{ changes: Change[] }> {
-  const topic = values.topic.trim() || null;
+  const topic = values.topic || null;
   const partition = values.partition ? Number(values.partition) : null;
   return post('group/preview-reset', { name, topic, partition, to: target(values) });
 }
