@@ -30,6 +30,7 @@ def test_only_the_external_services_depend_on_the_maximum() -> None:
         "external": {"enabled": True, "domain": "example.com"},
         "tls": {"issuerRef": {"name": "internal"}},
         "access": {"secretName": "administrator"},
+        "monitoring": {"secretName": "token"},
     }
     fixed = render(values)
     scaled = render(values | {"autoscaling": ON | {"maxReplicas": 5}})
