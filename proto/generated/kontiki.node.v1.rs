@@ -176,7 +176,17 @@ pub struct RangeRequest {
 }
 /// Nested message and enum types in `RangeRequest`.
 pub mod range_request {
-    #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
     #[repr(i32)]
     pub enum Kind {
         Unspecified = 0,
@@ -559,7 +569,17 @@ pub struct ControlShardRequest {
 }
 /// Nested message and enum types in `ControlShardRequest`.
 pub mod control_shard_request {
-    #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
     #[repr(i32)]
     pub enum Action {
         Unspecified = 0,
@@ -748,7 +768,15 @@ pub mod status_response {
     /// Nested message and enum types in `Shard`.
     pub mod shard {
         #[derive(
-            Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration,
+            Clone,
+            Copy,
+            Debug,
+            PartialEq,
+            Eq,
+            Hash,
+            PartialOrd,
+            Ord,
+            ::prost::Enumeration
         )]
         #[repr(i32)]
         pub enum Role {
@@ -1561,10 +1589,10 @@ pub mod raft_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Raft transport between two nodes. All shards share two streams in each direction, on separate
     /// connections: one for entries, and one for heartbeats and votes.
     #[derive(Debug, Clone)]
@@ -1586,18 +1614,22 @@ pub mod raft_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> RaftClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> RaftClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             RaftClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -1639,11 +1671,18 @@ pub mod raft_client {
             tonic::Response<tonic::codec::Streaming<super::Frames>>,
             tonic::Status,
         > {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/kontiki.node.v1.Raft/Link");
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.node.v1.Raft/Link",
+            );
             let mut req = request.into_streaming_request();
             req.extensions_mut().insert(GrpcMethod::new("kontiki.node.v1.Raft", "Link"));
             self.inner.streaming(req, path, codec).await
@@ -1653,13 +1692,21 @@ pub mod raft_client {
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::SnapshotPart>,
         ) -> std::result::Result<tonic::Response<super::SnapshotDone>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/kontiki.node.v1.Raft/Snapshot");
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.node.v1.Raft/Snapshot",
+            );
             let mut req = request.into_streaming_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.node.v1.Raft", "Snapshot"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.node.v1.Raft", "Snapshot"));
             self.inner.client_streaming(req, path, codec).await
         }
         /// Makes a replica equal to a snapshot in place, from feature level 9 on. The caller sends the
@@ -1671,21 +1718,31 @@ pub mod raft_client {
             tonic::Response<tonic::codec::Streaming<super::RangeRequest>>,
             tonic::Status,
         > {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/kontiki.node.v1.Raft/CopyRanges");
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.node.v1.Raft/CopyRanges",
+            );
             let mut req = request.into_streaming_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.node.v1.Raft", "CopyRanges"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.node.v1.Raft", "CopyRanges"));
             self.inner.streaming(req, path, codec).await
         }
         /// Reads the payload of one record batch, to repair the caller's copy.
         pub async fn read_payload(
             &mut self,
             request: impl tonic::IntoRequest<super::ReadPayloadRequest>,
-        ) -> std::result::Result<tonic::Response<super::ReadPayloadResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::ReadPayloadResponse>,
+            tonic::Status,
+        > {
             let request = methods::read_payload.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -1694,8 +1751,10 @@ pub mod raft_client {
         pub async fn inspect_replica(
             &mut self,
             request: impl tonic::IntoRequest<super::InspectReplicaRequest>,
-        ) -> std::result::Result<tonic::Response<super::InspectReplicaResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::InspectReplicaResponse>,
+            tonic::Status,
+        > {
             let request = methods::inspect_replica.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -1704,14 +1763,10 @@ pub mod raft_client {
     #[allow(non_upper_case_globals)]
     pub mod methods {
         use crate::unary::Method;
-        pub const read_payload: Method<
-            super::super::ReadPayloadRequest,
-            super::super::ReadPayloadResponse,
-        > = Method::new("/kontiki.node.v1.Raft/ReadPayload");
-        pub const inspect_replica: Method<
-            super::super::InspectReplicaRequest,
-            super::super::InspectReplicaResponse,
-        > = Method::new("/kontiki.node.v1.Raft/InspectReplica");
+        pub const read_payload: Method<super::super::ReadPayloadRequest, super::super::ReadPayloadResponse> =
+            Method::new("/kontiki.node.v1.Raft/ReadPayload");
+        pub const inspect_replica: Method<super::super::InspectReplicaRequest, super::super::InspectReplicaResponse> =
+            Method::new("/kontiki.node.v1.Raft/InspectReplica");
     }
 }
 /// Generated server implementations.
@@ -1722,7 +1777,7 @@ pub mod raft_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with RaftServer.
@@ -1730,55 +1785,47 @@ pub mod raft_server {
         /// Server streaming response type for the Link method.
         type LinkStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::Frames, tonic::Status>,
-            > + std::marker::Send
+            >
+            + std::marker::Send
             + 'static;
         fn link(
             &self,
             request: tonic::Request<tonic::Streaming<super::Frames>>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<Self::LinkStream>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<Self::LinkStream>, tonic::Status>> + std::marker::Send;
         /// Transfers a snapshot of one shard: the header first, then chunks of rows.
         fn snapshot(
             &self,
             request: tonic::Request<tonic::Streaming<super::SnapshotPart>>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<super::SnapshotDone>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::SnapshotDone>, tonic::Status>> + std::marker::Send;
         /// Server streaming response type for the CopyRanges method.
         type CopyRangesStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::RangeRequest, tonic::Status>,
-            > + std::marker::Send
+            >
+            + std::marker::Send
             + 'static;
         /// Makes a replica equal to a snapshot in place, from feature level 9 on. The caller sends the
         /// header, and then responds to each request of the replica.
         fn copy_ranges(
             &self,
             request: tonic::Request<tonic::Streaming<super::SnapshotPart>>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<Self::CopyRangesStream>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<Self::CopyRangesStream>, tonic::Status>> + std::marker::Send;
         /// Reads the payload of one record batch, to repair the caller's copy.
         fn read_payload(
             &self,
             request: tonic::Request<super::ReadPayloadRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<super::ReadPayloadResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<super::ReadPayloadResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Reports the state of a replica, and reads its record batches, for a caller that has lost rows
         /// and finds no leader. From feature level 9 on.
         fn inspect_replica(
             &self,
             request: tonic::Request<super::InspectReplicaRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<super::InspectReplicaResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<super::InspectReplicaResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
     }
     /// Raft transport between two nodes. All shards share two streams in each direction, on separate
     /// connections: one for entries, and one for heartbeats and votes.
@@ -1803,7 +1850,10 @@ pub mod raft_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -1866,17 +1916,22 @@ pub mod raft_server {
                 "/kontiki.node.v1.Raft/Link" => {
                     #[allow(non_camel_case_types)]
                     struct LinkSvc<T: Raft>(pub Arc<T>);
-                    impl<T: Raft> tonic::server::StreamingService<super::Frames> for LinkSvc<T> {
+                    impl<T: Raft> tonic::server::StreamingService<super::Frames>
+                    for LinkSvc<T> {
                         type Response = super::Frames;
                         type ResponseStream = T::LinkStream;
-                        type Future =
-                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<tonic::Streaming<super::Frames>>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Raft>::link(&inner, request).await };
+                            let fut = async move {
+                                <T as Raft>::link(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -1905,15 +1960,25 @@ pub mod raft_server {
                 "/kontiki.node.v1.Raft/Snapshot" => {
                     #[allow(non_camel_case_types)]
                     struct SnapshotSvc<T: Raft>(pub Arc<T>);
-                    impl<T: Raft> tonic::server::ClientStreamingService<super::SnapshotPart> for SnapshotSvc<T> {
+                    impl<
+                        T: Raft,
+                    > tonic::server::ClientStreamingService<super::SnapshotPart>
+                    for SnapshotSvc<T> {
                         type Response = super::SnapshotDone;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<tonic::Streaming<super::SnapshotPart>>,
+                            request: tonic::Request<
+                                tonic::Streaming<super::SnapshotPart>,
+                            >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Raft>::snapshot(&inner, request).await };
+                            let fut = async move {
+                                <T as Raft>::snapshot(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -1942,18 +2007,24 @@ pub mod raft_server {
                 "/kontiki.node.v1.Raft/CopyRanges" => {
                     #[allow(non_camel_case_types)]
                     struct CopyRangesSvc<T: Raft>(pub Arc<T>);
-                    impl<T: Raft> tonic::server::StreamingService<super::SnapshotPart> for CopyRangesSvc<T> {
+                    impl<T: Raft> tonic::server::StreamingService<super::SnapshotPart>
+                    for CopyRangesSvc<T> {
                         type Response = super::RangeRequest;
                         type ResponseStream = T::CopyRangesStream;
-                        type Future =
-                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<tonic::Streaming<super::SnapshotPart>>,
+                            request: tonic::Request<
+                                tonic::Streaming<super::SnapshotPart>,
+                            >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Raft>::copy_ranges(&inner, request).await };
+                            let fut = async move {
+                                <T as Raft>::copy_ranges(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -1995,16 +2066,25 @@ pub mod raft_server {
                         })
                     })
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -2034,10 +2114,10 @@ pub mod peer_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Requests between nodes, for cluster management or on behalf of a client.
     #[derive(Debug, Clone)]
     pub struct PeerClient<T> {
@@ -2058,18 +2138,22 @@ pub mod peer_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> PeerClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> PeerClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             PeerClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -2108,7 +2192,10 @@ pub mod peer_client {
         pub async fn identify(
             &mut self,
             request: impl tonic::IntoRequest<super::IdentifyRequest>,
-        ) -> std::result::Result<tonic::Response<super::IdentifyResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::IdentifyResponse>,
+            tonic::Status,
+        > {
             let request = methods::identify.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -2140,7 +2227,10 @@ pub mod peer_client {
         pub async fn propose(
             &mut self,
             request: impl tonic::IntoRequest<super::ProposeRequest>,
-        ) -> std::result::Result<tonic::Response<super::ProposeResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ProposeResponse>,
+            tonic::Status,
+        > {
             let request = methods::propose.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -2152,13 +2242,21 @@ pub mod peer_client {
             tonic::Response<tonic::codec::Streaming<super::ProposeResponse>>,
             tonic::Status,
         > {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/kontiki.node.v1.Peer/ProposeStream");
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.node.v1.Peer/ProposeStream",
+            );
             let mut req = request.into_streaming_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.node.v1.Peer", "ProposeStream"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.node.v1.Peer", "ProposeStream"));
             self.inner.streaming(req, path, codec).await
         }
         /// Reads from the shard's leader.
@@ -2178,13 +2276,21 @@ pub mod peer_client {
             tonic::Response<tonic::codec::Streaming<super::ConsumeResponse>>,
             tonic::Status,
         > {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/kontiki.node.v1.Peer/Consume");
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.node.v1.Peer/Consume",
+            );
             let mut req = request.into_streaming_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.node.v1.Peer", "Consume"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.node.v1.Peer", "Consume"));
             self.inner.streaming(req, path, codec).await
         }
         /// Confirms a shard's leadership and returns the leader's applied index. A replica that has
@@ -2192,7 +2298,10 @@ pub mod peer_client {
         pub async fn barrier(
             &mut self,
             request: impl tonic::IntoRequest<super::BarrierRequest>,
-        ) -> std::result::Result<tonic::Response<super::BarrierResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::BarrierResponse>,
+            tonic::Status,
+        > {
             let request = methods::barrier.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -2201,8 +2310,10 @@ pub mod peer_client {
         pub async fn control_shard(
             &mut self,
             request: impl tonic::IntoRequest<super::ControlShardRequest>,
-        ) -> std::result::Result<tonic::Response<super::ControlShardResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::ControlShardResponse>,
+            tonic::Status,
+        > {
             let request = methods::control_shard.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -2218,8 +2329,10 @@ pub mod peer_client {
         pub async fn subscriptions(
             &mut self,
             request: impl tonic::IntoRequest<super::SubscriptionsRequest>,
-        ) -> std::result::Result<tonic::Response<super::SubscriptionsResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::SubscriptionsResponse>,
+            tonic::Status,
+        > {
             let request = methods::subscriptions.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -2227,7 +2340,10 @@ pub mod peer_client {
         pub async fn pass_reply(
             &mut self,
             request: impl tonic::IntoRequest<super::PassReplyRequest>,
-        ) -> std::result::Result<tonic::Response<super::PassReplyResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::PassReplyResponse>,
+            tonic::Status,
+        > {
             let request = methods::pass_reply.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -2243,7 +2359,10 @@ pub mod peer_client {
         pub async fn list_connections(
             &mut self,
             request: impl tonic::IntoRequest<super::ConnectionQuery>,
-        ) -> std::result::Result<tonic::Response<super::ConnectionReport>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ConnectionReport>,
+            tonic::Status,
+        > {
             let request = methods::list_connections.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -2251,8 +2370,10 @@ pub mod peer_client {
         pub async fn close_connection(
             &mut self,
             request: impl tonic::IntoRequest<super::CloseConnectionRequest>,
-        ) -> std::result::Result<tonic::Response<super::CloseConnectionResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::CloseConnectionResponse>,
+            tonic::Status,
+        > {
             let request = methods::close_connection.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -2268,8 +2389,10 @@ pub mod peer_client {
         pub async fn hold_shards(
             &mut self,
             request: impl tonic::IntoRequest<super::HoldShardsRequest>,
-        ) -> std::result::Result<tonic::Response<super::HoldShardsResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::HoldShardsResponse>,
+            tonic::Status,
+        > {
             let request = methods::hold_shards.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -2278,8 +2401,10 @@ pub mod peer_client {
         pub async fn release_shards(
             &mut self,
             request: impl tonic::IntoRequest<super::ReleaseShardsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ReleaseShardsResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::ReleaseShardsResponse>,
+            tonic::Status,
+        > {
             let request = methods::release_shards.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -2287,8 +2412,10 @@ pub mod peer_client {
         pub async fn keep_copies(
             &mut self,
             request: impl tonic::IntoRequest<super::KeepCopiesRequest>,
-        ) -> std::result::Result<tonic::Response<super::KeepCopiesResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::KeepCopiesResponse>,
+            tonic::Status,
+        > {
             let request = methods::keep_copies.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -2300,13 +2427,21 @@ pub mod peer_client {
             tonic::Response<tonic::codec::Streaming<super::CopyPart>>,
             tonic::Status,
         > {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/kontiki.node.v1.Peer/ReadCopy");
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.node.v1.Peer/ReadCopy",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.node.v1.Peer", "ReadCopy"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.node.v1.Peer", "ReadCopy"));
             self.inner.server_streaming(req, path, codec).await
         }
         /// Streams a node's traffic counters and the statistics of the shards it leads, for the console.
@@ -2317,20 +2452,31 @@ pub mod peer_client {
             tonic::Response<tonic::codec::Streaming<super::ActivityPart>>,
             tonic::Status,
         > {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/kontiki.node.v1.Peer/Activity");
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.node.v1.Peer/Activity",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.node.v1.Peer", "Activity"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.node.v1.Peer", "Activity"));
             self.inner.server_streaming(req, path, codec).await
         }
         /// Returns a page of the statistics that a node has recorded for the console's charts.
         pub async fn history(
             &mut self,
             request: impl tonic::IntoRequest<super::HistoryRequest>,
-        ) -> std::result::Result<tonic::Response<super::HistoryResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::HistoryResponse>,
+            tonic::Status,
+        > {
             let request = methods::history.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -2353,44 +2499,28 @@ pub mod peer_client {
             Method::new("/kontiki.node.v1.Peer/Read");
         pub const barrier: Method<super::super::BarrierRequest, super::super::BarrierResponse> =
             Method::new("/kontiki.node.v1.Peer/Barrier");
-        pub const control_shard: Method<
-            super::super::ControlShardRequest,
-            super::super::ControlShardResponse,
-        > = Method::new("/kontiki.node.v1.Peer/ControlShard");
+        pub const control_shard: Method<super::super::ControlShardRequest, super::super::ControlShardResponse> =
+            Method::new("/kontiki.node.v1.Peer/ControlShard");
         pub const status: Method<super::super::StatusRequest, super::super::StatusResponse> =
             Method::new("/kontiki.node.v1.Peer/Status");
-        pub const subscriptions: Method<
-            super::super::SubscriptionsRequest,
-            super::super::SubscriptionsResponse,
-        > = Method::new("/kontiki.node.v1.Peer/Subscriptions");
-        pub const pass_reply: Method<
-            super::super::PassReplyRequest,
-            super::super::PassReplyResponse,
-        > = Method::new("/kontiki.node.v1.Peer/PassReply");
+        pub const subscriptions: Method<super::super::SubscriptionsRequest, super::super::SubscriptionsResponse> =
+            Method::new("/kontiki.node.v1.Peer/Subscriptions");
+        pub const pass_reply: Method<super::super::PassReplyRequest, super::super::PassReplyResponse> =
+            Method::new("/kontiki.node.v1.Peer/PassReply");
         pub const ask_gateway: Method<super::super::GatewayMessage, super::super::GatewayMessage> =
             Method::new("/kontiki.node.v1.Peer/AskGateway");
-        pub const list_connections: Method<
-            super::super::ConnectionQuery,
-            super::super::ConnectionReport,
-        > = Method::new("/kontiki.node.v1.Peer/ListConnections");
-        pub const close_connection: Method<
-            super::super::CloseConnectionRequest,
-            super::super::CloseConnectionResponse,
-        > = Method::new("/kontiki.node.v1.Peer/CloseConnection");
+        pub const list_connections: Method<super::super::ConnectionQuery, super::super::ConnectionReport> =
+            Method::new("/kontiki.node.v1.Peer/ListConnections");
+        pub const close_connection: Method<super::super::CloseConnectionRequest, super::super::CloseConnectionResponse> =
+            Method::new("/kontiki.node.v1.Peer/CloseConnection");
         pub const exchange_disk_state: Method<super::super::DiskState, super::super::DiskState> =
             Method::new("/kontiki.node.v1.Peer/ExchangeDiskState");
-        pub const hold_shards: Method<
-            super::super::HoldShardsRequest,
-            super::super::HoldShardsResponse,
-        > = Method::new("/kontiki.node.v1.Peer/HoldShards");
-        pub const release_shards: Method<
-            super::super::ReleaseShardsRequest,
-            super::super::ReleaseShardsResponse,
-        > = Method::new("/kontiki.node.v1.Peer/ReleaseShards");
-        pub const keep_copies: Method<
-            super::super::KeepCopiesRequest,
-            super::super::KeepCopiesResponse,
-        > = Method::new("/kontiki.node.v1.Peer/KeepCopies");
+        pub const hold_shards: Method<super::super::HoldShardsRequest, super::super::HoldShardsResponse> =
+            Method::new("/kontiki.node.v1.Peer/HoldShards");
+        pub const release_shards: Method<super::super::ReleaseShardsRequest, super::super::ReleaseShardsResponse> =
+            Method::new("/kontiki.node.v1.Peer/ReleaseShards");
+        pub const keep_copies: Method<super::super::KeepCopiesRequest, super::super::KeepCopiesResponse> =
+            Method::new("/kontiki.node.v1.Peer/KeepCopies");
         pub const history: Method<super::super::HistoryRequest, super::super::HistoryResponse> =
             Method::new("/kontiki.node.v1.Peer/History");
     }
@@ -2403,7 +2533,7 @@ pub mod peer_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with PeerServer.
@@ -2412,199 +2542,175 @@ pub mod peer_server {
         fn identify(
             &self,
             request: tonic::Request<super::IdentifyRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<super::IdentifyResponse>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<super::IdentifyResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Enrolls the receiving node as an initial member of a new cluster.
         fn found(
             &self,
             request: tonic::Request<super::FoundRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<super::FoundResponse>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::FoundResponse>, tonic::Status>> + std::marker::Send;
         /// Requests that a node without data be admitted or readmitted to the cluster.
         fn join(
             &self,
             request: tonic::Request<super::JoinRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<super::JoinResponse>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::JoinResponse>, tonic::Status>> + std::marker::Send;
         /// Instructs a node without data to join a cluster.
         fn invite(
             &self,
             request: tonic::Request<super::InviteRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<super::InviteResponse>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::InviteResponse>, tonic::Status>> + std::marker::Send;
         /// Proposes a command on the shard's leader.
         fn propose(
             &self,
             request: tonic::Request<super::ProposeRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<super::ProposeResponse>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::ProposeResponse>, tonic::Status>> + std::marker::Send;
         /// Server streaming response type for the ProposeStream method.
         type ProposeStreamStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::ProposeResponse, tonic::Status>,
-            > + std::marker::Send
+            >
+            + std::marker::Send
             + 'static;
         /// Proposes commands over one stream. Responses are sent in completion order.
         fn propose_stream(
             &self,
             request: tonic::Request<tonic::Streaming<super::ProposeRequest>>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<Self::ProposeStreamStream>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<Self::ProposeStreamStream>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Reads from the shard's leader.
         fn read(
             &self,
             request: tonic::Request<super::ReadRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<super::ReadResponse>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::ReadResponse>, tonic::Status>> + std::marker::Send;
         /// Server streaming response type for the Consume method.
         type ConsumeStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::ConsumeResponse, tonic::Status>,
-            > + std::marker::Send
+            >
+            + std::marker::Send
             + 'static;
         /// Carries all standing receives of the caller: their credit, and their deliveries. From feature
         /// level 11 on.
         fn consume(
             &self,
             request: tonic::Request<tonic::Streaming<super::ConsumeRequest>>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<Self::ConsumeStream>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<Self::ConsumeStream>, tonic::Status>> + std::marker::Send;
         /// Confirms a shard's leadership and returns the leader's applied index. A replica that has
         /// reached this index can serve an up-to-date read.
         fn barrier(
             &self,
             request: tonic::Request<super::BarrierRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<super::BarrierResponse>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::BarrierResponse>, tonic::Status>> + std::marker::Send;
         /// Transfers a shard's leadership, or adds a non-voting replica to the catalog. Sent to the
         /// leader.
         fn control_shard(
             &self,
             request: tonic::Request<super::ControlShardRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<super::ControlShardResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<super::ControlShardResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Returns the state of a node's replicas and disk.
         fn status(
             &self,
             request: tonic::Request<super::StatusRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<super::StatusResponse>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::StatusResponse>, tonic::Status>> + std::marker::Send;
         /// Lists the active subscriptions of a node's clients.
         fn subscriptions(
             &self,
             request: tonic::Request<super::SubscriptionsRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<super::SubscriptionsResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<super::SubscriptionsResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Forwards a reply (request/reply messaging) to a caller that is connected to the receiver.
         fn pass_reply(
             &self,
             request: tonic::Request<super::PassReplyRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<super::PassReplyResponse>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<super::PassReplyResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Asks another node about its client connections, on behalf of the RabbitMQ management API.
         fn ask_gateway(
             &self,
             request: tonic::Request<super::GatewayMessage>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<super::GatewayMessage>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::GatewayMessage>, tonic::Status>> + std::marker::Send;
         /// Lists the receiver's client connections of all protocols.
         fn list_connections(
             &self,
             request: tonic::Request<super::ConnectionQuery>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<super::ConnectionReport>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<super::ConnectionReport>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Closes one of the receiver's client connections.
         fn close_connection(
             &self,
             request: tonic::Request<super::CloseConnectionRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<super::CloseConnectionResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<super::CloseConnectionResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Reports the sender's disk state, such as low free space, and returns that of the receiver.
         fn exchange_disk_state(
             &self,
             request: tonic::Request<super::DiskState>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<super::DiskState>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::DiskState>, tonic::Status>> + std::marker::Send;
         /// Pauses commands on shards that the receiver leads, and takes a copy of each for a backup.
         fn hold_shards(
             &self,
             request: tonic::Request<super::HoldShardsRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<super::HoldShardsResponse>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<super::HoldShardsResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Resumes the shards that were paused for a backup. The backup is consistent if no node reports a
         /// failure.
         fn release_shards(
             &self,
             request: tonic::Request<super::ReleaseShardsRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<super::ReleaseShardsResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<super::ReleaseShardsResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Renews or deletes the shard copies of a backup.
         fn keep_copies(
             &self,
             request: tonic::Request<super::KeepCopiesRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<super::KeepCopiesResponse>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<super::KeepCopiesResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Server streaming response type for the ReadCopy method.
         type ReadCopyStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::CopyPart, tonic::Status>,
-            > + std::marker::Send
+            >
+            + std::marker::Send
             + 'static;
         /// Streams the backup copy of one shard.
         fn read_copy(
             &self,
             request: tonic::Request<super::ReadCopyRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<Self::ReadCopyStream>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<Self::ReadCopyStream>, tonic::Status>> + std::marker::Send;
         /// Server streaming response type for the Activity method.
         type ActivityStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::ActivityPart, tonic::Status>,
-            > + std::marker::Send
+            >
+            + std::marker::Send
             + 'static;
         /// Streams a node's traffic counters and the statistics of the shards it leads, for the console.
         fn activity(
             &self,
             request: tonic::Request<super::ActivityRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<Self::ActivityStream>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<Self::ActivityStream>, tonic::Status>> + std::marker::Send;
         /// Returns a page of the statistics that a node has recorded for the console's charts.
         fn history(
             &self,
             request: tonic::Request<super::HistoryRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<super::HistoryResponse>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::HistoryResponse>, tonic::Status>> + std::marker::Send;
     }
     /// Requests between nodes, for cluster management or on behalf of a client.
     #[derive(Debug)]
@@ -2628,7 +2734,10 @@ pub mod peer_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -2731,18 +2840,24 @@ pub mod peer_server {
                 "/kontiki.node.v1.Peer/ProposeStream" => {
                     #[allow(non_camel_case_types)]
                     struct ProposeStreamSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::StreamingService<super::ProposeRequest> for ProposeStreamSvc<T> {
+                    impl<T: Peer> tonic::server::StreamingService<super::ProposeRequest>
+                    for ProposeStreamSvc<T> {
                         type Response = super::ProposeResponse;
                         type ResponseStream = T::ProposeStreamStream;
-                        type Future =
-                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<tonic::Streaming<super::ProposeRequest>>,
+                            request: tonic::Request<
+                                tonic::Streaming<super::ProposeRequest>,
+                            >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Peer>::propose_stream(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::propose_stream(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -2779,17 +2894,24 @@ pub mod peer_server {
                 "/kontiki.node.v1.Peer/Consume" => {
                     #[allow(non_camel_case_types)]
                     struct ConsumeSvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::StreamingService<super::ConsumeRequest> for ConsumeSvc<T> {
+                    impl<T: Peer> tonic::server::StreamingService<super::ConsumeRequest>
+                    for ConsumeSvc<T> {
                         type Response = super::ConsumeResponse;
                         type ResponseStream = T::ConsumeStream;
-                        type Future =
-                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<tonic::Streaming<super::ConsumeRequest>>,
+                            request: tonic::Request<
+                                tonic::Streaming<super::ConsumeRequest>,
+                            >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::consume(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::consume(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -2866,8 +2988,7 @@ pub mod peer_server {
                 "/kontiki.node.v1.Peer/ListConnections" => {
                     server.serve(req, decode::<super::ConnectionQuery>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Peer>::list_connections(&inner, typed_request(request));
+                            let call = <T as Peer>::list_connections(&inner, typed_request(request));
                             erased_response(call.await)
                         })
                     })
@@ -2875,8 +2996,7 @@ pub mod peer_server {
                 "/kontiki.node.v1.Peer/CloseConnection" => {
                     server.serve(req, decode::<super::CloseConnectionRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Peer>::close_connection(&inner, typed_request(request));
+                            let call = <T as Peer>::close_connection(&inner, typed_request(request));
                             erased_response(call.await)
                         })
                     })
@@ -2884,8 +3004,7 @@ pub mod peer_server {
                 "/kontiki.node.v1.Peer/ExchangeDiskState" => {
                     server.serve(req, decode::<super::DiskState>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Peer>::exchange_disk_state(&inner, typed_request(request));
+                            let call = <T as Peer>::exchange_disk_state(&inner, typed_request(request));
                             erased_response(call.await)
                         })
                     })
@@ -2917,17 +3036,24 @@ pub mod peer_server {
                 "/kontiki.node.v1.Peer/ReadCopy" => {
                     #[allow(non_camel_case_types)]
                     struct ReadCopySvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::ServerStreamingService<super::ReadCopyRequest> for ReadCopySvc<T> {
+                    impl<
+                        T: Peer,
+                    > tonic::server::ServerStreamingService<super::ReadCopyRequest>
+                    for ReadCopySvc<T> {
                         type Response = super::CopyPart;
                         type ResponseStream = T::ReadCopyStream;
-                        type Future =
-                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ReadCopyRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::read_copy(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::read_copy(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -2956,17 +3082,24 @@ pub mod peer_server {
                 "/kontiki.node.v1.Peer/Activity" => {
                     #[allow(non_camel_case_types)]
                     struct ActivitySvc<T: Peer>(pub Arc<T>);
-                    impl<T: Peer> tonic::server::ServerStreamingService<super::ActivityRequest> for ActivitySvc<T> {
+                    impl<
+                        T: Peer,
+                    > tonic::server::ServerStreamingService<super::ActivityRequest>
+                    for ActivitySvc<T> {
                         type Response = super::ActivityPart;
                         type ResponseStream = T::ActivityStream;
-                        type Future =
-                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ActivityRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Peer>::activity(&inner, request).await };
+                            let fut = async move {
+                                <T as Peer>::activity(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -3000,16 +3133,25 @@ pub mod peer_server {
                         })
                     })
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
