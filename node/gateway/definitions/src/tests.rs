@@ -8,7 +8,7 @@ mod owners;
 mod policies;
 mod sequences;
 
-use kontiki_broker::access::Credentials;
+use kontiki_broker::access::LoginKind;
 use kontiki_broker::schemas::{ConfigChange, Mode};
 use kontiki_broker::testing::{self, AuditFile, Disk, TestNode};
 use kontiki_broker::{BrokerConfig, Listener, Protocol};
@@ -20,6 +20,13 @@ const ALL: &str = include_str!("tests/all.toml");
 
 async fn start() -> Session {
     TestNode::start(testing::start(&Disk::new(), 1_000_000)).await.session()
+}
+
+/// Creates a user with a password, and returns its session.
+async fn log_in(node: &TestNode, name: &str, roles: &[&str]) -> Session {
+    node.create_user(name, "long-enough", roles).await;
+    let client = node.broker.authenticator().client_of(name, LoginKind::Password).unwrap();
+    node.broker.session(Listener::unnamed(Protocol::Grpc), client)
 }
 
 fn texts(file: &str) -> Vec<String> {
@@ -230,9 +237,11 @@ async fn pruning_deletes_only_what_is_asked_for_and_not_needed() {
     assert_eq!(changes[0].report.data_loss, ["its messages are deleted"]);
     assert_eq!(changes[0].report.differences, ["messages: 0"]);
     let changes = converge(&session, &owned("shop", ""), Some(&all)).await;
-    let mut routes =
+    let routes =
         changes.iter().filter(|it| ["binding", "exchange"].contains(&it.definition.kind()));
-    assert!(routes.all(|it| !it.report.data_loss.is_empty()));
+    let harmless = routes.filter(|it| it.report.data_loss.is_empty());
+    // It is deleted with its last binding, so only its ownership remains.
+    assert_eq!(Vec::from_iter(harmless.map(|it| it.definition.title())), ["exchange sns.news"]);
     let last_rule = changes.iter().rfind(|it| it.definition.kind() == "rule").unwrap();
     assert!(last_rule.definition.title().starts_with("rule deny"));
     assert_eq!(exported(&session).await, [""; 0]);
@@ -261,8 +270,7 @@ async fn only_an_administrator_applies_and_each_change_is_audited() {
         { who = 'eve', deny = ['all'], kind = 'queue', name = 'secret' }]";
     converge(&node.session(), &owned("shop", rules), None).await;
     assert_eq!(audit.take(&node.broker).iter().filter(|it| it.contains("add_rule")).count(), 2);
-    let login = node.broker.authenticator().authenticate(Credentials::Certificate("eve"), None);
-    let eve = node.broker.session(Listener::unnamed(Protocol::Grpc), login.await.unwrap().client);
+    let eve = Box::pin(log_in(&node, "eve", &[])).await;
     assert_eq!(export(&eve, &Scope::default()).await.unwrap_err().kind, Kind::Denied);
     assert_eq!(plan(&eve, &[], None).await.unwrap_err().kind, Kind::Denied);
     assert_eq!(apply(&eve, "", false, false).await.unwrap_err().kind, Kind::Denied);

@@ -91,13 +91,9 @@ async fn start_as_ann(role: &str) -> Session {
     let audit = AuditFile::default();
     let config = BrokerConfig { access: audit.options(), ..testing::start(&Disk::new(), 0) };
     let node = TestNode::start(config).await;
-    let (name, password) = ("ann".to_owned(), String::new());
-    let ann = NewUser { name, password, roles: vec![role.to_owned()], quota: None };
-    Box::pin(node.session().create_user(ann)).await.unwrap();
     let rules = "rule = [{ who = 'ann', allow = ['all'], kind = 'subscription', name = '*' }]";
     create(&node.session(), rules).await;
-    let login = node.broker.authenticator().authenticate(Credentials::Certificate("ann"), None);
-    node.broker.session(Listener::unnamed(Protocol::Grpc), login.await.unwrap().client)
+    Box::pin(log_in(&node, "ann", &[role])).await
 }
 
 #[tokio::test(start_paused = true)]
