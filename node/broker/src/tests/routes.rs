@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use kontiki_access::LoginKind::{Password, Token};
 use kontiki_access::{Credentials, Kind, ResourceNames, Right, Rights, Rule, RuleSubject};
 use kontiki_state::settings::Overrides;
 
@@ -45,11 +46,11 @@ pub(super) async fn ann(node: &TestNode, rules: &[&str]) -> Session {
     for text in rules {
         node.session.add_rule(rule(text)).await.expect(text);
     }
-    let client = authenticator(node)
-        .authenticate(Credentials::Certificate("ann"), None)
-        .await
-        .unwrap()
-        .client;
+    let auth = authenticator(node);
+    let login = auth.authenticate(Credentials::Certificate("ann"), None).await;
+    // A certificate reaches neither a user with a password nor an administrator.
+    let client = login.map(|it| it.client).or_else(|_| auth.client_of("ann", Password));
+    let client = client.or_else(|_| auth.client_of("ann", Token { roles: Vec::new() })).unwrap();
     node.broker.session(Listener::unnamed(Protocol::Grpc), client)
 }
 

@@ -330,6 +330,7 @@ fn an_existing_user_takes_the_restored_feeds_of_its_name_unless_their_owner_was_
         shard.machine.catalog().unwrap().access().user("ann").unwrap().created_ms
     };
     let (mut old, mut new) = (catalog(), bootstrapped("new"));
+    new.stamp.time_ms += 1;
     let (old_ms, new_ms) = (create_ann(&mut old), create_ann(&mut new));
     assert_ne!(old_ms, new_ms);
     for (name, created_ms) in [("active", Some(old_ms)), ("deleted", Some(-1))] {
