@@ -83,6 +83,7 @@ def test_plain_text_is_permitted_only_without_tls(is_plain: bool) -> None:
         {"settings": {"access.token_split_roles": False}},
         {"settings": {"access.issuers.k8s": {"audience": "a", "split_roles": False}}},
         {"settings": {"access.issuers": {"k8s": {"split_roles": True}}}},
+        with_variables(KONTIKI_CERTIFICATE_ADMINISTRATORS="false"),
         with_variables(KONTIKI_ACCESS__ISSUERS__K8S__SPLIT_ROLES="false"),
         with_variables(KONTIKI_ACCESS__ISSUERS__K8S="{ split_roles = false }"),
         {"containerSpec": {"args": ["--set", "access.token_split_roles=false"]}},

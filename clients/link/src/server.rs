@@ -108,7 +108,7 @@ impl Port {
         mut tls: Option<TlsAcceptor>,
         monitors: Vec<Arc<Monitor>>,
     ) -> Infallible {
-        let guard = Guard { token_file: self.token_file.clone(), clusters: self.clusters.clone() };
+        let guard = Guard::new(self.token_file.clone(), self.clusters.clone());
         let (pages, mut connections) = (Arc::new(Pages { guard, monitors }), JoinSet::new());
         loop {
             while connections.try_join_next().is_some() {}
@@ -246,12 +246,28 @@ mod tests {
         assert!(Port { is_insecure: true, ..port }.check().is_ok());
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn passwords_cannot_be_guessed_quickly() {
+        let security = Security::default().password("link", "correct horse");
+        let cluster = Defaults { bootstrap: vec!["127.0.0.1:1".to_owned()], security };
+        let guard = Guard::new(None, vec![cluster]);
+        let is_throttled = async || {
+            let refusal = guard.check("Basic YTpi", Page::Metrics).await.unwrap_err();
+            refusal.0 == http::StatusCode::TOO_MANY_REQUESTS
+        };
+        for attempt in 0..6 {
+            assert_eq!(is_throttled().await, attempt == 5);
+        }
+        tokio::time::sleep(std::time::Duration::from_secs(60)).await;
+        assert!(!is_throttled().await);
+    }
+
     #[tokio::test]
     async fn a_link_with_a_login_or_tokens_refuses_strangers() {
         let is_open = async |token_file, security, header| {
             let cluster = Defaults { bootstrap: vec!["127.0.0.1:1".to_owned()], security };
             let Port { clusters, .. } = Port::new(([127, 0, 0, 1], 1).into(), vec![cluster]);
-            Guard { token_file, clusters }.check(header, Page::Metrics).await.is_ok()
+            Guard::new(token_file, clusters).check(header, Page::Metrics).await.is_ok()
         };
         let login = Security::default().password("link", "correct horse");
         assert!(is_open(None, Security::default(), "").await);

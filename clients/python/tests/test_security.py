@@ -168,7 +168,7 @@ def test_a_remote_node_without_tls_gets_credentials_only_on_request(
 
     for call in create, lambda security: asyncio.run(create_async(security)):
         monkeypatch.delenv("KONTIKI_TLS", raising=False)
-        with pytest.raises(kontiki.InvalidError, match="KONTIKI_TLS=false"):
+        with pytest.raises(kontiki.DeniedError, match="KONTIKI_TLS=false"):
             call(login)
         call(replace(login, allow_plain_text=True))
         monkeypatch.setenv("KONTIKI_TLS", "false")

@@ -2,9 +2,9 @@
 
 mod watchdog;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -28,8 +28,8 @@ const REDIAL_AGE: Duration = Duration::from_secs(1);
 const NO_TLS: &str = "the node does not use TLS";
 /// Added to the errors of a client that did not ask for TLS.
 const IMPLIED_TLS: &str = "credentials for another machine need TLS: enable it on the node and \
-                           trust its CA (--tls-ca), or set KONTIKI_TLS=false (--allow-plain-text) \
-                           to send them unencrypted";
+                           trust its CA (--tls-ca), or send them unencrypted with \
+                           KONTIKI_TLS=false (with a profile: --allow-plain-text)";
 
 /// The connections of a client.
 #[derive(Debug)]
@@ -42,6 +42,8 @@ pub(crate) struct Pool {
     /// Nodes that stopped responding, each with the time until which calls to it fail without being
     /// sent.
     quarantined: Mutex<HashMap<Arc<str>, Instant>>,
+    /// The bootstrap nodes to which the last connection failed because they lack implied TLS.
+    without_tls: Mutex<HashSet<Arc<str>>>,
 }
 
 impl Pool {
@@ -51,14 +53,14 @@ impl Pool {
         security: Security,
         metadata: Arc<MetadataCache>,
     ) -> Self {
-        let (channels, quarantined) = (Mutex::default(), Mutex::default());
-        Self { options, connect, security, channels, metadata, quarantined }
+        let (channels, quarantined, without_tls) = Default::default();
+        Self { options, connect, security, channels, metadata, quarantined, without_tls }
     }
 
     /// Returns the cached connection to a node, or opens a new one.
     ///
     /// # Errors
-    /// Returns UNAVAILABLE if connecting fails, or INVALID if a bootstrap node cannot get the
+    /// Returns UNAVAILABLE if connecting fails, or DENIED if no bootstrap node can get the
     /// credentials. No request has been sent in either case.
     pub(crate) async fn get(self: &Arc<Self>, address: &Arc<str>) -> Result<Channel, Error> {
         if let Some(channel) = self.channels().get(address) {
@@ -70,8 +72,9 @@ impl Pool {
             let message = format!("{address} is unreachable: the node has stopped responding");
             return Err(Error::new(v1::ErrorKind::Unavailable, message));
         }
-        let channel =
-            self.connect(address).await.map_err(|failure| self.explain(address, failure))?;
+        let channel = self.connect(address).await;
+        self.without_tls().remove(address);
+        let channel = channel.map_err(|failure| self.explain(address, failure))?;
         let connection = Arc::downgrade(&channel.connection);
         tokio::spawn(watchdog::run(Arc::downgrade(self), address.clone(), connection));
         let mut channels = self.channels();
@@ -86,14 +89,22 @@ impl Pool {
         Ok(channels.entry(address.clone()).or_insert(channel).clone())
     }
 
-    fn explain(&self, address: &str, failure: ConnectFailure) -> Error {
+    fn without_tls(&self) -> MutexGuard<'_, HashSet<Arc<str>>> {
+        self.without_tls.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn explain(&self, address: &Arc<str>, failure: ConnectFailure) -> Error {
         let ConnectFailure { reason, is_misconfigured, .. } = failure;
         let mut message = format!("{address} is unreachable: {reason}");
         if self.security.implies_tls(address) && (is_misconfigured || failure.is_from_handshake) {
             message = format!("{message}; {IMPLIED_TLS}");
-            // Calls for a discovered node are retried, because a bootstrap node can forward them.
-            if is_misconfigured && self.options.bootstrap.iter().any(|it| it == address) {
-                return Error::invalid(message);
+            // The call is retried while another bootstrap node may be able to forward it.
+            let (bootstrap, mut without_tls) = (&self.options.bootstrap, self.without_tls());
+            if is_misconfigured && bootstrap.iter().any(|it| **it == **address) {
+                without_tls.insert(Arc::clone(address));
+                if bootstrap.iter().all(|it| without_tls.contains(it.as_str())) {
+                    return Error::new(v1::ErrorKind::Denied, message);
+                }
             }
         } else if reason == NO_TLS {
             message += ": enable it there, or connect without TLS";

@@ -31,8 +31,7 @@ Secret or a ConfigMap is unknown: it keeps the earlier value, or else counts as 
 {{- end }}
 {{- $node := include "kontiki.patched" (list (include "kontiki.server" . | fromYaml) .Values.containerSpec) | fromYaml }}
 {{- range $node.env }}
-{{- /* Nodes ignore this variable. */}}
-{{- if and (hasPrefix "KONTIKI_" .name) (ne .name "KONTIKI_CERTIFICATE_ADMINISTRATORS") }}
+{{- if hasPrefix "KONTIKI_" .name }}
 {{- $key := trimPrefix "KONTIKI_" .name | lower | replace "__" "." }}
 {{- $_ := set $all $key (.value | default (get $all $key) | default "true" | toString) }}
 {{- end }}

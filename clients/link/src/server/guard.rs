@@ -1,6 +1,7 @@
 //! Decides who may read `/metrics` and `/status`. A link has no users, so it asks its cluster.
 
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -9,12 +10,16 @@ use http::StatusCode;
 use kontiki_client::v1::{DescribeClusterRequest, ErrorKind, WhoAmIRequest};
 use kontiki_client::{Client, Options, Security};
 use ring::digest::{SHA256, digest};
+use tokio::time::Instant;
 
 use crate::config::read_text;
 use crate::{Defaults, Error};
 
 /// The time that the cluster has to verify a login.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(3);
+/// Maximum number of passwords that have not been confirmed as right, per [`GUESS_WINDOW`].
+const GUESSES_MAX: usize = 5;
+const GUESS_WINDOW: Duration = Duration::from_secs(60);
 /// The same minimum as on a node.
 const TOKEN_BYTES_MIN: usize = 8;
 
@@ -34,9 +39,12 @@ pub(super) enum Page {
 }
 
 pub(super) struct Guard {
-    pub token_file: Option<PathBuf>,
+    token_file: Option<PathBuf>,
     /// The clusters that the links log in to.
-    pub clusters: Vec<Defaults>,
+    clusters: Vec<Defaults>,
+    /// The times of those passwords. The cluster's own throttle does not cover the logins that it
+    /// has cached for this address, such as the link's.
+    guesses: Mutex<Vec<Instant>>,
 }
 
 /// Returns the tokens of a file, one per line.
@@ -59,6 +67,27 @@ fn refusal(status: StatusCode, reason: &str) -> Refusal {
 }
 
 impl Guard {
+    pub(super) fn new(token_file: Option<PathBuf>, clusters: Vec<Defaults>) -> Self {
+        Self { token_file, clusters, guesses: Mutex::default() }
+    }
+
+    fn guesses(&self) -> MutexGuard<'_, Vec<Instant>> {
+        let mut guesses = self.guesses.lock().unwrap_or_else(PoisonError::into_inner);
+        guesses.retain(|time| time.elapsed() < GUESS_WINDOW);
+        guesses
+    }
+
+    /// Counts a password before it is verified, so that concurrent guesses count too.
+    fn count_guess(&self) -> Result<(), Refusal> {
+        let mut guesses = self.guesses();
+        if guesses.len() >= GUESSES_MAX {
+            let text = "too many failed logins: retry in a minute, or send a token\n";
+            return Err((StatusCode::TOO_MANY_REQUESTS, text.to_owned()));
+        }
+        guesses.push(Instant::now());
+        Ok(())
+    }
+
     /// Checks the value of a request's header `authorization`.
     pub(super) async fn check(&self, header: &str, page: Page) -> Result<(), Refusal> {
         if self.token_file.is_none() && self.clusters.is_empty() {
@@ -72,7 +101,6 @@ impl Guard {
         }
         let is_own =
             |it: &&Defaults| it.security.authorization().is_some_and(|own| is_same(&own, header));
-        // The cluster verifies even the link's own password, because it throttles guessing.
         let own = self.clusters.iter().find(is_own);
         let client = own.or(self.clusters.last()).and_then(|cluster| {
             let security = with_login(cluster.security.clone(), &scheme, secret)?;
@@ -82,8 +110,17 @@ impl Guard {
         let Some(client) = client else {
             return Err(refusal(StatusCode::UNAUTHORIZED, "authentication required"));
         };
+        let is_password = scheme == "basic";
+        if is_password {
+            self.count_guess()?;
+        }
         let asked = Box::pin(self.ask(&client, own.is_some(), page));
-        tokio::time::timeout(LOGIN_TIMEOUT, asked).await.unwrap_or_else(|_| Err(unavailable()))
+        let result = tokio::time::timeout(LOGIN_TIMEOUT, asked).await;
+        let result = result.unwrap_or_else(|_| Err(unavailable()));
+        if is_password && matches!(result, Ok(()) | Err((StatusCode::FORBIDDEN, _))) {
+            self.guesses().pop();
+        }
+        result
     }
 
     async fn ask(&self, client: &Client, is_own: bool, page: Page) -> Result<(), Refusal> {

@@ -26,6 +26,7 @@ from kontiki._status import from_status
 from kontiki.conversion import Metadata
 from kontiki.errors import (
     ClosedError,
+    DeniedError,
     InvalidError,
     KontikiError,
     ThrottledError,
@@ -100,6 +101,7 @@ class BaseConnection(ABC):
             self._options.append(("grpc.ssl_target_name_override", security.tls_name))
         self._lock = threading.Lock()
         self._bootstrap = tuple(addresses)
+        self._without_tls: set[str] = set()
         # The first address is the current node; one that fails moves to the end.
         self._addresses = list(dict.fromkeys(addresses))
         self._nodes: dict[str, Node] = {}
@@ -296,9 +298,12 @@ class BaseConnection(ABC):
         """Adds the remedy to a failed handshake, if the application did not ask for TLS."""
         if not self._implies_tls(address) or "handshake" not in str(error).lower():
             return error
-        # This is how gRPC reports a plaintext response. A discovered node is merely skipped.
+        # This is how gRPC reports a plaintext response. The node is merely skipped while a
+        # bootstrap node may be able to forward the call.
         if "WRONG_VERSION_NUMBER" in str(error) and address in self._bootstrap:
-            return InvalidError(f"{address} does not use TLS; {_IMPLIED_TLS}")
+            self._without_tls.add(address)
+            if self._without_tls.issuperset(self._bootstrap):
+                return DeniedError(f"{address} does not use TLS; {_IMPLIED_TLS}")
         return UnavailableError(f"{error}; {_IMPLIED_TLS}")
 
     def _discover(self, response: log_pb2.MetadataResponse) -> None:

@@ -98,7 +98,7 @@ impl Session {
         call.finish(result)
     }
 
-    /// Gives an imported user whose password was not exported one that nothing matches.
+    /// Keeps tokens and certificates from reaching an imported user whose password is missing.
     ///
     /// # Errors
     /// The user does not exist, or the catalog is unavailable.

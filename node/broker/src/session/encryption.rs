@@ -35,11 +35,10 @@ impl Session {
     }
 
     /// Checks the new `labels` of a queue or exchange. Tools repeat the `stored` ones.
-    pub(super) fn check_encryption(
-        &self,
-        stored: Option<&Labels>,
-        labels: &Labels,
-    ) -> Result<(), Error> {
+    ///
+    /// # Errors
+    /// As [`require_encryption`](Self::require_encryption), for a label that requests it.
+    pub fn check_encryption(&self, stored: Option<&Labels>, labels: &Labels) -> Result<(), Error> {
         let mut claims = labels.iter().filter(|(label, value)| claims_encryption(label, value));
         let new = claims.find(|(label, value)| stored.and_then(|it| it.get(*label)) != Some(value));
         new.map_or(Ok(()), |(label, _)| self.require_encryption(label))

@@ -215,9 +215,14 @@ impl Session {
     pub(super) fn stream_writer(&self) -> Option<Writer> {
         let client = &self.caller.client;
         (!client.may_do_everything()).then(|| {
-            // A token or certificate that only has a local user's name must not match it.
+            // A token or certificate that only has the name of a local user, or of a role, must
+            // not match it.
+            let is_own = |name: &&str| {
+                let access = self.services.node.catalog.read(|it| it.access().clone());
+                !access.has_role(name) || access.user(name).is_some()
+            };
             let other = || format!("the token or certificate {:?}", client.principal().name());
-            let user = client.user().map_or_else(other, str::to_owned);
+            let user = client.user().filter(is_own).map_or_else(other, str::to_owned);
             let others = client.roles().iter().cloned().chain(client.certificate_user());
             Writer::new(&user, &others.collect::<Vec<_>>())
         })

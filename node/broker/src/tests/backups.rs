@@ -291,15 +291,11 @@ async fn a_restore_gives_no_certificate_the_rights_of_a_password() {
         assert_eq!(logs_in(&old), [true, false]);
         back_up(&old.session).await.restore(&new.session).await;
         assert_eq!(logs_in(&new), [from == marked, false], "from {from} to {to}");
-        if to == marked {
-            new.session
-                .set_user_origin("device".into(), kontiki_access::Origin::Local)
-                .await
-                .unwrap();
-            let again = node().await;
-            back_up(&new.session).await.restore(&again.session).await;
-            assert_eq!(logs_in(&again), [true, false], "from {from}");
-        }
+        new.session.set_user_origin("device".into(), kontiki_access::Origin::Local).await.unwrap();
+        assert_eq!(logs_in(&new), [true, false], "from {from} to {to}");
+        let again = node().await;
+        back_up(&new.session).await.restore(&again.session).await;
+        assert_eq!(logs_in(&again), [to == marked, false], "from {from} to {to}");
     }
 }
 

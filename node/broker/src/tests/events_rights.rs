@@ -152,6 +152,16 @@ async fn each_rule_of_a_stream_restricts_only_its_own_calls() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_certificate_with_the_name_of_a_role_does_not_pass_for_that_role() {
+    let node = node().await;
+    let ann = ann(&node, &["allow write topic _events"]).await;
+    append_one(&node.session, set_rules(r#"{"$w":"ann"}"#)).await.unwrap();
+    assert!(passes_rules(append_one(&ann, append(Expected::Any)).await));
+    node.session.create_role("ann".to_owned()).await.unwrap();
+    assert!(!passes_rules(append_one(&ann, append(Expected::Any)).await));
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_rules_of_a_stream_grant_no_right_on_the_store() {
     let node = node().await;
     let ann = ann(&node, &["allow read topic _events"]).await;

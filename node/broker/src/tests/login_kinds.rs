@@ -74,6 +74,14 @@ async fn a_token_or_certificate_reaches_only_the_users_that_are_meant_for_it() {
     assert_eq!(all(LoginKind::Certificate).await, ["b", "ab", "ab", "ab", "b"]);
     assert_eq!(all(token()).await, ["", "", "a", "a", ""]);
     assert_eq!(readable(&node, "pay", LoginKind::Password).await, "a");
+
+    let owner = authenticator(&node).client_of("pay", LoginKind::Certificate).unwrap().feed_owner();
+    node.session.delete_user("pay".into()).await.unwrap();
+    let access = node.session.read_definitions(|it| it.access().clone()).await.unwrap();
+    assert!(feed_may_read(&access, &owner.unwrap(), "b"), "that user was somebody else");
+
+    node.session.doubt_user("ann".into()).await.unwrap();
+    assert_eq!(readable(&node, "ann", LoginKind::Certificate).await, "b");
 }
 
 #[tokio::test(start_paused = true)]

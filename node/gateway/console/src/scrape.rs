@@ -27,7 +27,8 @@ pub(crate) fn authorize(login: Result<Session, Error>) -> Result<(), Error> {
         error.detail = format!("{}; {REMEDY}", error.detail);
         error
     })?;
-    let client = session.client();
+    // Otherwise anybody who may change one queue's policy could stop all scrapes and alerts.
+    let client = session.client().clone().without_policy_denials();
     // Only a rule for all names covers the whole default virtual host.
     let sees_all = |kind: Resource| {
         client.is_granted_all(Right::Describe, kind, host::DEFAULT)

@@ -7,7 +7,7 @@ use kontiki_broker::schemas::formats::convert::Patch;
 use kontiki_broker::{Error, Session, access, exchanges, subscriptions};
 use kontiki_state::Stamp;
 use kontiki_state::catalog::kafka::KafkaCommand;
-use kontiki_state::catalog::{Catalog, Command, Reply, Topic, schemas};
+use kontiki_state::catalog::{AlterTopic, Catalog, Command, CreateTopic, Reply, Topic, schemas};
 use kontiki_storage::WriteBatch;
 use kontiki_storage::id::LogIndex;
 
@@ -219,6 +219,7 @@ impl Planner<'_> {
                 command.seen = self.catalog.version();
             }
             self.check(command)?;
+            self.check_encryption(command)?;
             let reply = self.catalog.apply(stamp, command, &mut WriteBatch::new(), &mut Vec::new());
             if let Reply::TopicCreated { partitions, .. } | Reply::TopicAltered { partitions, .. } =
                 reply.map_err(Error::from)?
@@ -248,6 +249,8 @@ impl Planner<'_> {
         } else if let Command::SetFeedFilter(change) = command {
             subscriptions::check_filter(change.filter.as_ref())?;
             CompiledFilter::new(&change.events)?;
+        } else if let Command::SetFeedOwner(name, Some(owner)) = command {
+            access::check_feed_owner(self.catalog, name, owner).map_err(at("owner"))?;
         } else if let Command::AddRule { rule } = command {
             access::check_rule(rule, self.catalog).map_err(at("name"))?;
         } else if let Command::Kafka(command) = command
@@ -260,6 +263,22 @@ impl Planner<'_> {
             Patch::parse(&converter.patch).map_err(|error| invalid(format!("patch: {error}")))?;
         }
         Ok(())
+    }
+
+    fn check_encryption(&self, command: &Command) -> Result<(), Error> {
+        let check = |stored, labels| self.session.check_encryption(stored, labels);
+        if let Command::CreateTopic(CreateTopic { queue: Some(queue), .. }) = command {
+            check(None, &queue.labels)
+        } else if let Command::AlterTopic(AlterTopic { topic, queue: Some(queue), .. }) = command {
+            let stored = self.catalog.topic(*topic).and_then(|it| it.queue.as_ref());
+            check(stored.map(|it| &it.labels), &queue.labels)
+        } else if let Command::CreateExchange(create) = command {
+            check(None, &create.labels)
+        } else if let Command::AlterExchange(alter) = command {
+            check(self.catalog.exchange(&alter.name).map(|it| &it.labels), &alter.labels)
+        } else {
+            Ok(())
+        }
     }
 
     fn refuse(&mut self, index: Option<u32>, title: &str, Refusal { key, error }: Refusal) {

@@ -262,6 +262,16 @@ async fn an_import_that_fails_or_is_interrupted_leaves_the_subject_writable() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_plan_refuses_a_request_for_a_missing_encryption() {
+    let audit = AuditFile::default();
+    let access = kontiki_broker::access::Options { enabled: true, ..audit.options() };
+    let node = TestNode::start(BrokerConfig { access, ..testing::start(&Disk::new(), 0) }).await;
+    let file = "queue = [{ name = 'q', settings.'label.sqs.SqsManagedSseEnabled' = 'true' }]";
+    let problems = plan(&node.session(), &texts(file), None).await.unwrap().unwrap_err();
+    assert!(problems[0].message.contains("requests encryption"), "{problems:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn only_an_administrator_applies_and_each_change_is_audited() {
     let mut audit = AuditFile::default();
     let config = BrokerConfig { access: audit.options(), ..testing::start(&Disk::new(), 0) };

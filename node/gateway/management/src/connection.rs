@@ -81,7 +81,10 @@ impl Gateway {
     }
 
     async fn authenticate(&self, head: &Parts, peer: &PeerInfo) -> Result<RequestContext> {
-        if browser::is_from_page(&head.headers) {
+        // Although it is a GET, the aliveness test declares a queue and sends a message.
+        let path = percent_decode_str(head.uri.path()).decode_utf8_lossy();
+        let is_test = path.contains("/aliveness-test/") && browser::is_from_browser(&head.headers);
+        if is_test || browser::is_from_page(&head.headers) {
             return Err(ApiError::new(StatusCode::FORBIDDEN, browser::REFUSAL));
         }
         let (authorization, from) = (

@@ -52,6 +52,7 @@ async fn invalid_requests_get_an_error_status_and_reason() {
         assert!(found == status && response["reason"].is_string(), "{request}: {found} {response}");
     }
     assert_eq!(node.send("Origin: null", "POST definitions", "").await.0, 403);
+    assert_eq!(node.send("User-Agent: Mozilla/5.0", "GET aliveness-test/%2F", "").await.0, 403);
     assert_eq!(node.call(ROOT, "GET queues", "").await, (200, json!([])));
 }
 

@@ -5,7 +5,8 @@ use toml::{Table, Value};
 use super::ConfigError;
 
 const ROLES: &str = "only the claims scope and scp are split into words; have the issuer send \
-                     other lists of roles as arrays";
+                     other lists of roles as arrays. If the setting was false, also remove scope \
+                     and scp from the roles claims";
 
 /// The keys, in which `*` stands for any name, and what replaces them.
 const DELETED: [(&str, &str); 3] = [

@@ -147,14 +147,18 @@ impl Authenticator {
         self.propose_change(Command::AlterUser(alter)).await
     }
 
-    /// Gives a user whose password was not exported one that nothing matches, so that no token or
-    /// certificate reaches the user.
+    /// Keeps tokens and certificates from reaching a user whose password was not exported, until
+    /// the user gets a password or is declared.
     ///
     /// # Errors
     /// The user does not exist, or the catalog is unavailable.
     #[boxed]
     pub async fn mark_password_lost(&self, name: String) -> Result<(), Error> {
         check_password_owner(&name)?;
+        // Below this level, declaring an origin would not remove the placeholder.
+        if !self.node().supports(FeatureLevel::LOST_PASSWORDS) {
+            return self.doubt_user(name).await;
+        }
         let password = Some(Password::placeholder());
         let alter = AlterUser { name, password, ..AlterUser::default() };
         self.propose_change(Command::AlterUser(alter)).await

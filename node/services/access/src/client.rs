@@ -151,7 +151,9 @@ impl Client {
             LoginKind::Certificate => vec![CERTIFICATE.to_owned()],
         };
         own.extend(self.user().is_none().then(|| OTHER_USER.to_owned()));
-        Some(FeedOwner { user: principal.name().to_owned(), roles: own, created_ms: *created_ms })
+        // The deletion of another user with this name must not pause the feed.
+        let created_ms = created_ms.filter(|_| self.user().is_some());
+        Some(FeedOwner { user: principal.name().to_owned(), roles: own, created_ms })
     }
 
     /// Returns the principal's quota usage on this node, or `None` if it is unlimited.

@@ -9,11 +9,11 @@ use std::sync::Arc;
 
 use kontiki_routing::Pattern;
 use kontiki_shards::dead_letter_targets::{DeadLetterRoute, TargetFinder};
-use kontiki_shards::filters;
+use kontiki_shards::{Error, filters};
 use kontiki_state::catalog::access::{
     Access, Kind, ResourceNames, Right, Rights, Rule, RuleSubject,
 };
-use kontiki_state::catalog::{Catalog, CatalogVersion};
+use kontiki_state::catalog::{Catalog, CatalogVersion, FeedOwner};
 
 use crate::claims::OTHER_USER;
 use crate::grants::Grants;
@@ -62,6 +62,29 @@ impl Inheritance {
         }
         grants
     }
+}
+
+/// Checks that `owner` may take over the feed `name`. The owner of a feed with wildcards inherits no
+/// denials, so it would get the denied records that the feed has already copied.
+///
+/// # Errors
+/// A rule denies the new owner a topic that the feed matches.
+pub fn check_feed_owner(catalog: &Catalog, name: &str, owner: &FeedOwner) -> Result<(), Error> {
+    let stored = catalog.access().user(&owner.user).map(|user| user.roles.clone());
+    let roles = [stored.unwrap_or_default(), owner.roles.clone()].concat();
+    let grants = Grants::of(catalog.access(), &owner.user, &roles);
+    let is_taken_over = |feed: &RestrictedFeed| {
+        feed.name == name && feed.has_wildcards && feed.owner.as_ref() != Some(&owner.user)
+    };
+    let feed = restricted_feeds(catalog).into_iter().find(is_taken_over);
+    let mut topics = feed.iter().flat_map(|feed| feed.topics.iter());
+    let Some(topic) = topics.find(|it| grants.is_denied(Right::Read, Kind::Topic, it)) else {
+        return Ok(());
+    };
+    let expected = format!(
+        "a user whom no rule denies topic {topic:?}, whose records may be in the feed's queue"
+    );
+    Err(Error::invalid("owner", format_args!("{:?}", owner.user), &expected))
 }
 
 fn denial(rights: &[Right], kind: Kind, name: &str) -> Rule {

@@ -3,7 +3,8 @@
 //! A name and these roles determine a client's rights. Facts about the login are therefore written
 //! as marker roles, which last wherever roles are stored: with a feed, a redrive or a group member.
 
-use kontiki_state::catalog::access::{Access, Kind, Password, Right, RuleSubject, User};
+use kontiki_state::catalog::Origin;
+use kontiki_state::catalog::access::{Access, Kind, Right, RuleSubject, User};
 
 use crate::claims::{DENY_ONLY, OTHER_USER, UNKNOWN_ROLES};
 use crate::grants::{Grants, applies_to};
@@ -126,17 +127,17 @@ fn certificate_roles(
              user, and run {create}"
         ));
     }
-    let password = user.and_then(|user| user.password.as_ref());
+    let is_in_doubt = |user: &User| user.password.is_some() || user.origin == Some(Origin::Unknown);
     // A user who may change users and rules can give itself every other permission.
     let administers =
         || Grants::of(access, name, &stored_roles(user)).allow(Right::Alter, Kind::Access, "");
-    let obstacle = if !is_reserved && password == Some(&Password::placeholder()) {
+    let obstacle = if is_reserved || user.is_some_and(User::has_password) {
+        Some("has a password")
+    } else if user.is_some_and(is_in_doubt) {
         Some(
             "may have had a password before a restore or import (if not, declare the user with \
-              `kontiki user alter --local`)",
+             `kontiki user alter --local`)",
         )
-    } else if is_reserved || password.is_some() {
-        Some("has a password")
     } else if administers() {
         Some("is an administrator")
     } else {

@@ -22,6 +22,8 @@ refused() { ! "$kontiki" topic list "$@" 2>error && grep -q KONTIKI_TLS=false er
 echo a | "$1" produce letters
 refused $remote --timeout=5min
 test "$(grep -c retrying error)" = 0
+# Another bootstrap node can still serve the client.
+"$1" topic list $remote,127.0.0.1:9640
 "$1" topic list $remote --allow-plain-text
 export KONTIKI_TLS=false
 "$1" topic list $remote

@@ -75,6 +75,19 @@ async fn the_owner_of_a_feed_keeps_its_queue_when_a_denied_topic_matches() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_new_owner_does_not_get_the_denied_records_that_were_copied() {
+    let node = node_with_queue(&[]).await;
+    node.session.create_feed(pattern_feed("*")).await.unwrap();
+    let new = kontiki_access::NewUser { name: "ann".into(), ..Default::default() };
+    node.session.create_user(new).await.unwrap();
+    ann(&node, &["allow read any *", "deny read topic t"]).await;
+    let owner = crate::feeds::NewOwner::User("ann".into());
+    let error = node.session.set_feed_owner("f", owner).await.unwrap_err();
+    assert!(error.detail.contains("topic \"t\""), "{error}");
+    assert!(!is_permitted(ann(&node, &[]).await.peek("q", 0, 1).await));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_kafka_acl_is_inherited_like_a_rule() {
     let node = node_with_feed(&[]).await;
     let Rule { subject, names, allow, .. } = rule("deny read topic t");

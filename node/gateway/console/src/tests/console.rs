@@ -3,6 +3,7 @@
 use kontiki_broker::access::{
     Kind, Options as AccessOptions, ResourceNames, Right, Rights, Rule, RuleSubject,
 };
+use kontiki_broker::queues::Create;
 use serde_json::Value;
 
 use super::node::{ANN, ROOT, WRONG_PASSWORD, eventually, node, node_in_mode, node_with_auth};
@@ -119,6 +120,13 @@ async fn a_scrape_needs_the_metrics_token_or_a_user_who_may_see_all_names() {
         assert!(body.contains("access.metrics_token_file"), "{body}");
     }
     node.create_user("ann", "correct horse", &[]).await;
+    let principal = serde_json::json!({ "AWS": "arn:aws:iam::000000000000:user/ann" });
+    let deny = serde_json::json!({ "Effect": "Deny", "Principal": principal, "Action": "sqs:*" });
+    let policy = serde_json::json!({ "Statement": [deny] }).to_string();
+    // A queue's policy does not stop the scrapes.
+    let (queue, settings) = ("pay".to_owned(), [("label.sqs.Policy".to_owned(), policy)].into());
+    let create = Create { queue, settings, validate_only: false, if_not_exists: false };
+    node.session().create_queue(create).await.unwrap();
     for (allow, kind, prefix, expected) in [
         (true, Some(Kind::Cluster), "", "403"),
         (true, None, "", "200"),

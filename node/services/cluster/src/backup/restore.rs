@@ -12,7 +12,7 @@ use kontiki_raft::checksum;
 use kontiki_shards::{Code, Error, Kind, boxed};
 use kontiki_state::Rejection;
 use kontiki_state::catalog::access::{Password, can_have_password};
-use kontiki_state::catalog::{AlterUser, Catalog, Command, FeatureLevel};
+use kontiki_state::catalog::{AlterUser, Catalog, Command, FeatureLevel, Origin};
 use kontiki_state::era::Era;
 use kontiki_state::mutant::{self, Mutant};
 use kontiki_state::restore::{
@@ -33,14 +33,18 @@ pub struct BackupContents {
     pub feature_level: u32,
 }
 
-/// Returns the restored users that still need a placeholder password. If an interrupted call has
-/// finished the catalog, the backup's rows are gone, and every user in doubt gets one.
+/// Returns the restored users that may have lost a password, and are not marked yet. If an
+/// interrupted call has finished the catalog, the backup's rows are gone, and all are in doubt.
 fn unmarked_users(catalog: &Catalog) -> Vec<String> {
     if catalog.is_restoring() {
         return catalog.unmarked_local_users();
     }
+    if catalog.cluster().is_none_or(|it| it.feature_level >= FeatureLevel::LOST_PASSWORDS) {
+        return Vec::new();
+    }
     let users = catalog.access().users_after("").filter(|user| can_have_password(&user.name));
-    let in_doubt = users.filter(|user| user.origin.is_none() && user.password.is_none());
+    let in_doubt =
+        users.filter(|user| user.origin != Some(Origin::External) && user.password.is_none());
     in_doubt.map(|user| user.name.clone()).collect()
 }
 
@@ -181,9 +185,11 @@ impl Backups {
             // No users are restored.
             return Ok(());
         }
+        let origin = self.node.supports(FeatureLevel::LOCAL_USERS).then_some(Origin::Unknown);
         for name in users {
-            let password = Some(Password::placeholder());
-            let alter = Command::AlterUser(AlterUser { name, password, ..AlterUser::default() });
+            let password = origin.is_none().then(Password::placeholder);
+            let alter =
+                Command::AlterUser(AlterUser { name, password, origin, ..AlterUser::default() });
             self.node.call_catalog(alter, self.node.default_deadline()).await?;
         }
         Ok(())

@@ -108,7 +108,8 @@ impl Feeds {
     /// Replaces the owner of a feed, which keeps its positions.
     ///
     /// # Errors
-    /// The feed or the user does not exist, or the catalog is unavailable.
+    /// The feed or the user does not exist, the user is denied a topic that a wildcard matches, or
+    /// the catalog is unavailable.
     #[boxed]
     pub async fn set_owner(&self, name: &str, owner: NewOwner) -> Result<(), Error> {
         self.node.require_level(FeatureLevel::FEED_OWNERS, "changes of a feed's owner")?;
@@ -124,6 +125,9 @@ impl Feeds {
                 Some(FeedOwner { user, roles: Vec::new(), created_ms: found })
             }
         };
+        if let Some(owner) = &owner {
+            self.node.catalog.read(|it| kontiki_access::check_feed_owner(it, name, owner))?;
+        }
         self.alter(Command::SetFeedOwner(name.to_owned(), owner.map(Box::new))).await
     }
 

@@ -106,13 +106,20 @@ impl AccessRows {
         }
     }
 
+    /// Returns the names that have virtual host permissions, or optionally allow rules.
+    fn granted(&self, with_rules: bool) -> BTreeSet<&String> {
+        let allowing = self.rules.iter().filter(|row| with_rules && row.rule.allow);
+        let named = allowing.filter_map(|row| match &row.rule.subject {
+            RuleSubject::User(name) => Some(name),
+            RuleSubject::Role(_) | RuleSubject::AllUsers => None,
+        });
+        named.chain(&self.permitted).collect()
+    }
+
     fn add_users(&self, catalog: &mut Catalog, batch: &mut WriteBatch) {
         let marks_passwords = catalog.marks_lost_passwords();
-        let allowed = self.rules.iter().filter(|row| row.rule.allow && marks_passwords);
-        let allowed: BTreeSet<&RuleSubject> = allowed.map(|row| &row.rule.subject).collect();
+        let granted = self.granted(marks_passwords);
         for user in &self.users {
-            let is_granted = self.permitted.contains(&user.name)
-                || allowed.contains(&RuleSubject::User(user.name.clone()));
             let own = catalog.access().user(&user.name).cloned();
             let mut merged = match &own {
                 None => {
@@ -120,7 +127,7 @@ impl AccessRows {
                 }
                 // Rules and permissions are restored by name, and a token or certificate must not
                 // get them from an existing user with that name.
-                Some(own) if is_granted => {
+                Some(own) if granted.contains(&user.name) => {
                     let is_exposed = own.origin == Some(Origin::External) && user.is_local();
                     let origin = if is_exposed { Some(Origin::Unknown) } else { own.origin };
                     User { origin, ..User::clone(own) }
@@ -172,21 +179,27 @@ impl Catalog {
         self.cluster().is_some_and(|it| it.feature_level >= FeatureLevel::LOST_PASSWORDS)
     }
 
-    /// Returns the users that need a placeholder password after the pending restore, because the
-    /// feature level is too low for the restore to store it.
+    /// Returns the users that a token or certificate must not reach after the pending restore,
+    /// which at this feature level does not mark them itself.
     #[must_use]
     pub fn unmarked_local_users(&self) -> Vec<String> {
         let pending = self.restoring.as_ref().filter(|_| !self.marks_lost_passwords());
         let rows = pending.into_iter().flat_map(|it| &it.parts).flatten();
         let read = AccessRows::read(self.space, rows, self.standby().is_some()).unwrap_or_default();
-        let needs_mark = |user: &User| match self.storable(Origin::Local) {
-            // A password would end the doubt about an unknown origin.
-            Some(local) => user.origin == Some(local) && read.with_password.contains(&user.name),
-            None => user.is_local() && can_have_password(&user.name),
+        let granted = read.granted(true);
+        let needs_mark = |user: &&User| match self.access().user(&user.name) {
+            Some(own) => own.password.is_none() && granted.contains(&user.name),
+            None => user.password.is_none(),
         };
-        let is_new = |user: &User| self.access().user(&user.name).is_none();
-        let unmarked = read.users.iter().filter(|it| it.password.is_none() && is_new(it));
-        unmarked.filter(|it| needs_mark(it)).map(|it| it.name.clone()).collect()
+        let had_password = |user: &&User| {
+            user.origin == Some(Origin::Unknown) || read.with_password.contains(&user.name)
+        };
+        read.users
+            .iter()
+            .filter(had_password)
+            .filter(needs_mark)
+            .map(|it| it.name.clone())
+            .collect()
     }
 }
 
