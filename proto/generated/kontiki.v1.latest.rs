@@ -72,7 +72,7 @@ pub mod backup_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with BackupServer.
@@ -83,89 +83,74 @@ pub mod backup_server {
         fn begin_backup(
             &self,
             request: tonic::Request<crate::v1::BeginBackupRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<super::BeginBackupResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<super::BeginBackupResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Keeps the shard copies of a backup from expiring. Fails with NOT_FOUND (code 1081) if a node
         /// has lost its copies, in which case the backup cannot be completed.
         fn keep_backup(
             &self,
             request: tonic::Request<crate::v1::KeepBackupRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::KeepBackupResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::KeepBackupResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Server streaming response type for the ReadBackup method.
         type ReadBackupStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::BackupPart, tonic::Status>,
-            > + std::marker::Send
+            >
+            + std::marker::Send
             + 'static;
         /// Streams the copy of one shard.
         fn read_backup(
             &self,
             request: tonic::Request<super::ReadBackupRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<Self::ReadBackupStream>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<Self::ReadBackupStream>, tonic::Status>> + std::marker::Send;
         /// Deletes the point-in-time shard copies that the nodes keep for a backup.
         fn end_backup(
             &self,
             request: tonic::Request<crate::v1::EndBackupRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::EndBackupResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::EndBackupResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Reports that a backup has been stored completely. The metric kontiki_backup_last_seconds shows
         /// the newest reported time. Requires feature level 8.
         fn record_backup(
             &self,
             request: tonic::Request<crate::v1::RecordBackupRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::RecordBackupResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::RecordBackupResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Prepares a new cluster for a restore, or returns the progress of a restore already started.
         /// Fails with CONFLICT (code 291) if the cluster has been used, has a different number of shards,
         /// or is restoring another backup.
         fn begin_restore(
             &self,
             request: tonic::Request<crate::v1::BeginRestoreRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::BeginRestoreResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::BeginRestoreResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Writes the rows of the next BackupPart to a shard. Parts that were already restored are
         /// ignored.
         fn restore_part(
             &self,
             request: tonic::Request<crate::v1::RestorePartRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::RestorePartResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::RestorePartResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Completes the restore after the last part. The cluster then serves the restored data.
         fn finish_restore(
             &self,
             request: tonic::Request<crate::v1::FinishRestoreRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::FinishRestoreResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::FinishRestoreResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// FinishRestore and Mirrors.PromoteMirror begin a grace period of 24 hours, in which no retention
         /// or expiry deletes the data. It and these calls require feature level 10. From level 11, a
         /// planned switch that finishes within 10 minutes only protects queues from deletion as unused.
@@ -174,22 +159,18 @@ pub mod backup_server {
         fn describe_grace(
             &self,
             request: tonic::Request<crate::v1::DescribeGraceRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::DescribeGraceResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::DescribeGraceResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Ends grace periods, or lets a queue deliver expired messages. Takes effect within seconds.
         fn change_grace(
             &self,
             request: tonic::Request<crate::v1::ChangeGraceRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::ChangeGraceResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::ChangeGraceResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// A standby is a restore that moves on to newer backups until FinishRestore promotes it. These
         /// calls require feature level 9.
         ///
@@ -197,55 +178,45 @@ pub mod backup_server {
         fn describe_standby(
             &self,
             request: tonic::Request<crate::v1::DescribeStandbyRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::DescribeStandbyResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::DescribeStandbyResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Makes a new cluster a standby, begins applying a newer backup, or returns the progress of the
         /// current one. Fails with CONFLICT (code 291) if the backup is older, belongs to another primary
         /// or has another base, or if the standby was promoted.
         fn follow_backup(
             &self,
             request: tonic::Request<crate::v1::FollowBackupRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::BeginRestoreResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::BeginRestoreResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Makes a key range of a standby's shard equal to the rows. Parts that were applied are ignored.
         fn replace_range(
             &self,
             request: tonic::Request<crate::v1::ReplaceRangeRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::RestorePartResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::RestorePartResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Reports that a standby has all parts of its backup, so that it can be promoted.
         fn complete_backup(
             &self,
             request: tonic::Request<crate::v1::FinishRestoreRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::FinishRestoreResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::FinishRestoreResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Takes one step of a planned switch from a primary to its standby. Each step is idempotent, and
         /// fails with CONFLICT (code 294) if it does not fit the cluster's state. Requires feature level 10.
         fn switch_primary(
             &self,
             request: tonic::Request<crate::v1::SwitchPrimaryRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::SwitchPrimaryResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::SwitchPrimaryResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
     }
     /// Backs up a whole cluster and restores it into a new one. `kontiki backup` uses this service and
     /// stores backups in a directory or an S3-compatible store. Rows are opaque to clients.
@@ -270,7 +241,10 @@ pub mod backup_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -349,20 +323,24 @@ pub mod backup_server {
                 "/kontiki.v1.Backup/ReadBackup" => {
                     #[allow(non_camel_case_types)]
                     struct ReadBackupSvc<T: Backup>(pub Arc<T>);
-                    impl<T: Backup> tonic::server::ServerStreamingService<super::ReadBackupRequest>
-                        for ReadBackupSvc<T>
-                    {
+                    impl<
+                        T: Backup,
+                    > tonic::server::ServerStreamingService<super::ReadBackupRequest>
+                    for ReadBackupSvc<T> {
                         type Response = super::BackupPart;
                         type ResponseStream = T::ReadBackupStream;
-                        type Future =
-                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ReadBackupRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Backup>::read_backup(&inner, request).await };
+                            let fut = async move {
+                                <T as Backup>::read_backup(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -420,28 +398,22 @@ pub mod backup_server {
                         })
                     })
                 }
-                "/kontiki.v1.Backup/FinishRestore" => server.serve(
-                    req,
-                    decode::<crate::v1::FinishRestoreRequest>,
-                    |inner, request| {
+                "/kontiki.v1.Backup/FinishRestore" => {
+                    server.serve(req, decode::<crate::v1::FinishRestoreRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Backup>::finish_restore(&inner, typed_request(request));
+                            let call = <T as Backup>::finish_restore(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
-                "/kontiki.v1.Backup/DescribeGrace" => server.serve(
-                    req,
-                    decode::<crate::v1::DescribeGraceRequest>,
-                    |inner, request| {
+                    })
+                }
+                "/kontiki.v1.Backup/DescribeGrace" => {
+                    server.serve(req, decode::<crate::v1::DescribeGraceRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Backup>::describe_grace(&inner, typed_request(request));
+                            let call = <T as Backup>::describe_grace(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
+                    })
+                }
                 "/kontiki.v1.Backup/ChangeGrace" => {
                     server.serve(req, decode::<crate::v1::ChangeGraceRequest>, |inner, request| {
                         Box::pin(async move {
@@ -450,17 +422,14 @@ pub mod backup_server {
                         })
                     })
                 }
-                "/kontiki.v1.Backup/DescribeStandby" => server.serve(
-                    req,
-                    decode::<crate::v1::DescribeStandbyRequest>,
-                    |inner, request| {
+                "/kontiki.v1.Backup/DescribeStandby" => {
+                    server.serve(req, decode::<crate::v1::DescribeStandbyRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Backup>::describe_standby(&inner, typed_request(request));
+                            let call = <T as Backup>::describe_standby(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
+                    })
+                }
                 "/kontiki.v1.Backup/FollowBackup" => {
                     server.serve(req, decode::<crate::v1::FollowBackupRequest>, |inner, request| {
                         Box::pin(async move {
@@ -477,38 +446,41 @@ pub mod backup_server {
                         })
                     })
                 }
-                "/kontiki.v1.Backup/CompleteBackup" => server.serve(
-                    req,
-                    decode::<crate::v1::FinishRestoreRequest>,
-                    |inner, request| {
+                "/kontiki.v1.Backup/CompleteBackup" => {
+                    server.serve(req, decode::<crate::v1::FinishRestoreRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Backup>::complete_backup(&inner, typed_request(request));
+                            let call = <T as Backup>::complete_backup(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
-                "/kontiki.v1.Backup/SwitchPrimary" => server.serve(
-                    req,
-                    decode::<crate::v1::SwitchPrimaryRequest>,
-                    |inner, request| {
+                    })
+                }
+                "/kontiki.v1.Backup/SwitchPrimary" => {
+                    server.serve(req, decode::<crate::v1::SwitchPrimaryRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Backup>::switch_primary(&inner, typed_request(request));
+                            let call = <T as Backup>::switch_primary(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                    })
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -538,7 +510,7 @@ pub mod definitions_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with DefinitionsServer.
@@ -547,33 +519,27 @@ pub mod definitions_server {
         fn export_definitions(
             &self,
             request: tonic::Request<crate::v1::ExportDefinitionsRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::ExportDefinitionsResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::ExportDefinitionsResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Validates definitions, and returns the changes that make the cluster match them. It changes
         /// nothing.
         fn plan_definitions(
             &self,
             request: tonic::Request<crate::v1::PlanDefinitionsRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::PlanDefinitionsResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::PlanDefinitionsResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Makes one change of a plan. It succeeds if the object already matches.
         fn apply_definition(
             &self,
             request: tonic::Request<crate::v1::ApplyDefinitionRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::ApplyDefinitionResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::ApplyDefinitionResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
     }
     /// Serves `kontiki export` and `kontiki apply`. Every call requires the role `administrator`.
     ///
@@ -601,7 +567,10 @@ pub mod definitions_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -661,55 +630,49 @@ pub mod definitions_server {
                 max_encoding_message_size: self.max_encoding_message_size,
             };
             match req.uri().path() {
-                "/kontiki.v1.Definitions/ExportDefinitions" => server.serve(
-                    req,
-                    decode::<crate::v1::ExportDefinitionsRequest>,
-                    |inner, request| {
+                "/kontiki.v1.Definitions/ExportDefinitions" => {
+                    server.serve(req, decode::<crate::v1::ExportDefinitionsRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call = <T as Definitions>::export_definitions(
-                                &inner,
-                                typed_request(request),
-                            );
+                            let call = <T as Definitions>::export_definitions(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
-                "/kontiki.v1.Definitions/PlanDefinitions" => server.serve(
-                    req,
-                    decode::<crate::v1::PlanDefinitionsRequest>,
-                    |inner, request| {
+                    })
+                }
+                "/kontiki.v1.Definitions/PlanDefinitions" => {
+                    server.serve(req, decode::<crate::v1::PlanDefinitionsRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call = <T as Definitions>::plan_definitions(
-                                &inner,
-                                typed_request(request),
-                            );
+                            let call = <T as Definitions>::plan_definitions(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
-                "/kontiki.v1.Definitions/ApplyDefinition" => server.serve(
-                    req,
-                    decode::<crate::v1::ApplyDefinitionRequest>,
-                    |inner, request| {
+                    })
+                }
+                "/kontiki.v1.Definitions/ApplyDefinition" => {
+                    server.serve(req, decode::<crate::v1::ApplyDefinitionRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call = <T as Definitions>::apply_definition(
-                                &inner,
-                                typed_request(request),
-                            );
+                            let call = <T as Definitions>::apply_definition(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                    })
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -944,7 +907,7 @@ pub mod log_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with LogServer.
@@ -954,24 +917,21 @@ pub mod log_server {
         fn metadata(
             &self,
             request: tonic::Request<crate::v1::MetadataRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::MetadataResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::MetadataResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Appends records to one or more partitions. Partitions succeed or fail individually: check every
         /// result. Each result is for one batch, which is stored atomically.
         fn produce(
             &self,
             request: tonic::Request<super::ProduceRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<super::ProduceResponse>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::ProduceResponse>, tonic::Status>> + std::marker::Send;
         /// Server streaming response type for the ProduceStream method.
         type ProduceStreamStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::ProduceResponse, tonic::Status>,
-            > + std::marker::Send
+            >
+            + std::marker::Send
             + 'static;
         /// Streaming version of Produce. Requests start in the order sent, and responses are sent in
         /// completion order (match them by `correlation_id`). Batches sent to one partition on one stream
@@ -981,9 +941,10 @@ pub mod log_server {
         fn produce_stream(
             &self,
             request: tonic::Request<tonic::Streaming<super::ProduceRequest>>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<Self::ProduceStreamStream>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<Self::ProduceStreamStream>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Reads records from one or more partitions, waiting up to `max_wait_ms` for `min_bytes`.
         /// Only records below the high watermark (stored durably by a quorum) are returned.
         ///
@@ -996,13 +957,15 @@ pub mod log_server {
         fn fetch(
             &self,
             request: tonic::Request<super::FetchRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<crate::v1::FetchResponse>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::FetchResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Server streaming response type for the FetchStream method.
         type FetchStreamStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<crate::v1::FetchStreamResponse, tonic::Status>,
-            > + std::marker::Send
+            >
+            + std::marker::Send
             + 'static;
         /// Streams records. The client opens partitions and grants credit in bytes; the server sends
         /// records as they arrive, within the credit (but always at least one batch while any credit is
@@ -1012,52 +975,45 @@ pub mod log_server {
         fn fetch_stream(
             &self,
             request: tonic::Request<tonic::Streaming<super::FetchStreamRequest>>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<Self::FetchStreamStream>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<Self::FetchStreamStream>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Finds offsets: the earliest, the latest (the high watermark), or by timestamp.
         fn list_offsets(
             &self,
             request: tonic::Request<super::ListOffsetsRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::ListOffsetsResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::ListOffsetsResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Allocates a producer id and epoch for idempotent producing. Given an existing id, increments
         /// its epoch, which fences the previous producer.
         fn init_producer(
             &self,
             request: tonic::Request<crate::v1::InitProducerRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::InitProducerResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::InitProducerResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Deletes all records of a partition below an offset.
         fn delete_records(
             &self,
             request: tonic::Request<crate::v1::DeleteRecordsRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::DeleteRecordsResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::DeleteRecordsResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Gives up a record batch of a topic, queue or event store of which no replica has an intact
         /// copy. Fails with CONFLICT if the batch is readable, and with UNAVAILABLE if a replica that may
         /// have a copy does not respond. Requires feature level 9.
         fn skip_damaged(
             &self,
             request: tonic::Request<crate::v1::SkipDamagedRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::SkipDamagedResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::SkipDamagedResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
     }
     /// Produces and fetches records, and looks up offsets.
     ///
@@ -1105,7 +1061,10 @@ pub mod log_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -1184,18 +1143,24 @@ pub mod log_server {
                 "/kontiki.v1.Log/ProduceStream" => {
                     #[allow(non_camel_case_types)]
                     struct ProduceStreamSvc<T: Log>(pub Arc<T>);
-                    impl<T: Log> tonic::server::StreamingService<super::ProduceRequest> for ProduceStreamSvc<T> {
+                    impl<T: Log> tonic::server::StreamingService<super::ProduceRequest>
+                    for ProduceStreamSvc<T> {
                         type Response = super::ProduceResponse;
                         type ResponseStream = T::ProduceStreamStream;
-                        type Future =
-                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<tonic::Streaming<super::ProduceRequest>>,
+                            request: tonic::Request<
+                                tonic::Streaming<super::ProduceRequest>,
+                            >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Log>::produce_stream(&inner, request).await };
+                            let fut = async move {
+                                <T as Log>::produce_stream(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -1232,18 +1197,26 @@ pub mod log_server {
                 "/kontiki.v1.Log/FetchStream" => {
                     #[allow(non_camel_case_types)]
                     struct FetchStreamSvc<T: Log>(pub Arc<T>);
-                    impl<T: Log> tonic::server::StreamingService<super::FetchStreamRequest> for FetchStreamSvc<T> {
+                    impl<
+                        T: Log,
+                    > tonic::server::StreamingService<super::FetchStreamRequest>
+                    for FetchStreamSvc<T> {
                         type Response = crate::v1::FetchStreamResponse;
                         type ResponseStream = T::FetchStreamStream;
-                        type Future =
-                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<tonic::Streaming<super::FetchStreamRequest>>,
+                            request: tonic::Request<
+                                tonic::Streaming<super::FetchStreamRequest>,
+                            >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Log>::fetch_stream(&inner, request).await };
+                            let fut = async move {
+                                <T as Log>::fetch_stream(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -1285,16 +1258,14 @@ pub mod log_server {
                         })
                     })
                 }
-                "/kontiki.v1.Log/DeleteRecords" => server.serve(
-                    req,
-                    decode::<crate::v1::DeleteRecordsRequest>,
-                    |inner, request| {
+                "/kontiki.v1.Log/DeleteRecords" => {
+                    server.serve(req, decode::<crate::v1::DeleteRecordsRequest>, |inner, request| {
                         Box::pin(async move {
                             let call = <T as Log>::delete_records(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
+                    })
+                }
                 "/kontiki.v1.Log/SkipDamaged" => {
                     server.serve(req, decode::<crate::v1::SkipDamagedRequest>, |inner, request| {
                         Box::pin(async move {
@@ -1303,16 +1274,25 @@ pub mod log_server {
                         })
                     })
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -1342,7 +1322,7 @@ pub mod events_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with EventsServer.
@@ -1351,84 +1331,75 @@ pub mod events_server {
         fn create_store(
             &self,
             request: tonic::Request<crate::v1::CreateStoreRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::CreateStoreResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::CreateStoreResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Appends events atomically, if all conditions hold. Otherwise it fails with CONFLICT (code 1130),
         /// and the message has the expected and actual values. If all events have ids, a retry is safe
         /// after any error.
         fn append(
             &self,
             request: tonic::Request<crate::v1::AppendRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<crate::v1::AppendResponse>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::AppendResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Performs independent appends in order. Each has its own result, with conflicts as fields.
         fn append_batch(
             &self,
             request: tonic::Request<crate::v1::AppendBatchRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::AppendBatchResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::AppendBatchResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Returns one page of events. It includes every append that was acknowledged before the call.
         fn read(
             &self,
             request: tonic::Request<crate::v1::ReadEventsRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::ReadEventsResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::ReadEventsResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Server streaming response type for the Subscribe method.
         type SubscribeStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<crate::v1::SubscribeEventsResponse, tonic::Status>,
-            > + std::marker::Send
+                Item = std::result::Result<
+                    crate::v1::SubscribeEventsResponse,
+                    tonic::Status,
+                >,
+            >
+            + std::marker::Send
             + 'static;
         /// Returns stored events, then new ones as they are appended. A slow client is slowed down, never
         /// dropped. After an error, subscribe again with the last `next` and `live_from`.
         fn subscribe(
             &self,
             request: tonic::Request<crate::v1::SubscribeEventsRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<Self::SubscribeStream>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<Self::SubscribeStream>, tonic::Status>> + std::marker::Send;
         /// Returns a stream's last revision and limits. A stream that does not exist is not an error.
         fn describe_stream(
             &self,
             request: tonic::Request<crate::v1::DescribeStreamRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::DescribeStreamResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::DescribeStreamResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Changes the limits of a stream, which need not exist yet.
         fn alter_stream(
             &self,
             request: tonic::Request<crate::v1::AlterStreamRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::AlterStreamResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::AlterStreamResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Deletes a stream's events.
         fn delete_stream(
             &self,
             request: tonic::Request<crate::v1::DeleteStreamRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::DeleteStreamResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::DeleteStreamResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
     }
     /// Appends and reads the events of an event store. Any node can handle any call.
     ///
@@ -1457,7 +1428,10 @@ pub mod events_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -1552,21 +1526,25 @@ pub mod events_server {
                 "/kontiki.v1.Events/Subscribe" => {
                     #[allow(non_camel_case_types)]
                     struct SubscribeSvc<T: Events>(pub Arc<T>);
-                    impl<T: Events>
-                        tonic::server::ServerStreamingService<crate::v1::SubscribeEventsRequest>
-                        for SubscribeSvc<T>
-                    {
+                    impl<
+                        T: Events,
+                    > tonic::server::ServerStreamingService<
+                        crate::v1::SubscribeEventsRequest,
+                    > for SubscribeSvc<T> {
                         type Response = crate::v1::SubscribeEventsResponse;
                         type ResponseStream = T::SubscribeStream;
-                        type Future =
-                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<crate::v1::SubscribeEventsRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Events>::subscribe(&inner, request).await };
+                            let fut = async move {
+                                <T as Events>::subscribe(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -1592,17 +1570,14 @@ pub mod events_server {
                     };
                     Box::pin(fut)
                 }
-                "/kontiki.v1.Events/DescribeStream" => server.serve(
-                    req,
-                    decode::<crate::v1::DescribeStreamRequest>,
-                    |inner, request| {
+                "/kontiki.v1.Events/DescribeStream" => {
+                    server.serve(req, decode::<crate::v1::DescribeStreamRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Events>::describe_stream(&inner, typed_request(request));
+                            let call = <T as Events>::describe_stream(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
+                    })
+                }
                 "/kontiki.v1.Events/AlterStream" => {
                     server.serve(req, decode::<crate::v1::AlterStreamRequest>, |inner, request| {
                         Box::pin(async move {
@@ -1619,16 +1594,25 @@ pub mod events_server {
                         })
                     })
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -1710,7 +1694,7 @@ pub mod pub_sub_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with PubSubServer.
@@ -1718,47 +1702,40 @@ pub mod pub_sub_server {
         /// Server streaming response type for the Subscribe method.
         type SubscribeStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<crate::v1::SubscribeResponse, tonic::Status>,
-            > + std::marker::Send
+            >
+            + std::marker::Send
             + 'static;
         /// Opens a subscription. The first responses carry its start position in each partition.
         fn subscribe(
             &self,
             request: tonic::Request<tonic::Streaming<super::SubscribeRequest>>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<Self::SubscribeStream>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<Self::SubscribeStream>, tonic::Status>> + std::marker::Send;
         /// Creates a durable subscription. It receives all records written to matching topics after the
         /// call returns, even while no consumer is attached, subject to the topics' retention.
         fn create_subscription(
             &self,
             request: tonic::Request<crate::v1::CreateSubscriptionRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::CreateSubscriptionResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::CreateSubscriptionResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Deletes a durable subscription and its positions. An attached consumer is notified.
         fn delete_subscription(
             &self,
             request: tonic::Request<crate::v1::DeleteSubscriptionRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::DeleteSubscriptionResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::DeleteSubscriptionResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Lists durable subscriptions, with pagination, and the active subscriptions of all responding
         /// nodes.
         fn list_subscriptions(
             &self,
             request: tonic::Request<crate::v1::ListSubscriptionsRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::ListSubscriptionsResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::ListSubscriptionsResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
     }
     /// Subscriptions deliver the records of all topics whose names match a pattern, with an optional
     /// content filter. The filter is evaluated on the node that stores the records, so non-matching
@@ -1788,7 +1765,10 @@ pub mod pub_sub_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -1851,18 +1831,26 @@ pub mod pub_sub_server {
                 "/kontiki.v1.PubSub/Subscribe" => {
                     #[allow(non_camel_case_types)]
                     struct SubscribeSvc<T: PubSub>(pub Arc<T>);
-                    impl<T: PubSub> tonic::server::StreamingService<super::SubscribeRequest> for SubscribeSvc<T> {
+                    impl<
+                        T: PubSub,
+                    > tonic::server::StreamingService<super::SubscribeRequest>
+                    for SubscribeSvc<T> {
                         type Response = crate::v1::SubscribeResponse;
                         type ResponseStream = T::SubscribeStream;
-                        type Future =
-                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<tonic::Streaming<super::SubscribeRequest>>,
+                            request: tonic::Request<
+                                tonic::Streaming<super::SubscribeRequest>,
+                            >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as PubSub>::subscribe(&inner, request).await };
+                            let fut = async move {
+                                <T as PubSub>::subscribe(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -1888,49 +1876,49 @@ pub mod pub_sub_server {
                     };
                     Box::pin(fut)
                 }
-                "/kontiki.v1.PubSub/CreateSubscription" => server.serve(
-                    req,
-                    decode::<crate::v1::CreateSubscriptionRequest>,
-                    |inner, request| {
+                "/kontiki.v1.PubSub/CreateSubscription" => {
+                    server.serve(req, decode::<crate::v1::CreateSubscriptionRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as PubSub>::create_subscription(&inner, typed_request(request));
+                            let call = <T as PubSub>::create_subscription(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
-                "/kontiki.v1.PubSub/DeleteSubscription" => server.serve(
-                    req,
-                    decode::<crate::v1::DeleteSubscriptionRequest>,
-                    |inner, request| {
+                    })
+                }
+                "/kontiki.v1.PubSub/DeleteSubscription" => {
+                    server.serve(req, decode::<crate::v1::DeleteSubscriptionRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as PubSub>::delete_subscription(&inner, typed_request(request));
+                            let call = <T as PubSub>::delete_subscription(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
-                "/kontiki.v1.PubSub/ListSubscriptions" => server.serve(
-                    req,
-                    decode::<crate::v1::ListSubscriptionsRequest>,
-                    |inner, request| {
+                    })
+                }
+                "/kontiki.v1.PubSub/ListSubscriptions" => {
+                    server.serve(req, decode::<crate::v1::ListSubscriptionsRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as PubSub>::list_subscriptions(&inner, typed_request(request));
+                            let call = <T as PubSub>::list_subscriptions(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                    })
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -1959,8 +1947,10 @@ pub struct DescribeQueueResponse {
     #[prost(uint64, tag = "2")]
     pub queue_id: u64,
     #[prost(map = "string, string", tag = "3")]
-    pub settings:
-        ::std::collections::HashMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
+    pub settings: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
     /// Version of the settings: starts at 1 and increases with each change.
     #[prost(uint64, tag = "4")]
     pub settings_version: u64,
@@ -2172,7 +2162,7 @@ pub mod queue_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with QueueServer.
@@ -2181,65 +2171,57 @@ pub mod queue_server {
         fn create_queue(
             &self,
             request: tonic::Request<crate::v1::CreateQueueRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::CreateQueueResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::CreateQueueResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Changes a queue's settings. `fifo` cannot be changed, and `priority_max` can only be raised.
         fn alter_queue(
             &self,
             request: tonic::Request<crate::v1::AlterQueueRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::AlterQueueResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::AlterQueueResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Returns a queue's settings and statistics.
         fn describe_queue(
             &self,
             request: tonic::Request<crate::v1::DescribeQueueRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<super::DescribeQueueResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<super::DescribeQueueResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Lists queues in name order, with pagination.
         fn list_queues(
             &self,
             request: tonic::Request<crate::v1::ListQueuesRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<super::ListQueuesResponse>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<super::ListQueuesResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Deletes a queue and its messages. The name can be reused immediately.
         fn delete_queue(
             &self,
             request: tonic::Request<crate::v1::DeleteQueueRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::DeleteQueueResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::DeleteQueueResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Removes all messages that are available or scheduled when the call arrives. Leased messages are
         /// kept, unless the queue has purge_scope=all.
         /// From feature level 9 on, it also removes dead letters whose target is missing or full.
         fn purge_queue(
             &self,
             request: tonic::Request<crate::v1::PurgeQueueRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::PurgeQueueResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::PurgeQueueResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Server streaming response type for the Redrive method.
         type RedriveStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<crate::v1::RedriveProgress, tonic::Status>,
-            > + std::marker::Send
+            >
+            + std::marker::Send
             + 'static;
         /// Moves messages from a queue (typically a dead-letter queue) to another queue, or back to their
         /// source queues. Streams progress until it completes. Canceling the call cancels the redrive;
@@ -2248,64 +2230,56 @@ pub mod queue_server {
         fn redrive(
             &self,
             request: tonic::Request<crate::v1::RedriveRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<Self::RedriveStream>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<Self::RedriveStream>, tonic::Status>> + std::marker::Send;
         /// Starts a redrive in the background. It runs until it completes or is canceled, and survives
         /// node failures. Fails with CONFLICT (code 155) if the queue already has a running redrive.
         fn start_redrive(
             &self,
             request: tonic::Request<crate::v1::RedriveRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::StartRedriveResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::StartRedriveResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Lists the last ten redrives of a queue, newest first.
         fn list_redrives(
             &self,
             request: tonic::Request<crate::v1::ListRedrivesRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::ListRedrivesResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::ListRedrivesResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Describes a redrive. Fails with NOT_FOUND (code 1023) if it does not exist or is no longer
         /// retained.
         fn describe_redrive(
             &self,
             request: tonic::Request<crate::v1::DescribeRedriveRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::DescribeRedriveResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::DescribeRedriveResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Cancels a running redrive: its status becomes CANCELLING and then CANCELLED. Messages already
         /// moved are not moved back.
         fn cancel_redrive(
             &self,
             request: tonic::Request<crate::v1::CancelRedriveRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::CancelRedriveResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::CancelRedriveResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Sends messages to one queue, atomically: all are stored or none. Returns when a quorum has them
         /// on disk.
         fn send(
             &self,
             request: tonic::Request<crate::v1::SendRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<crate::v1::SendResponse>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::SendResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Server streaming response type for the SendStream method.
         type SendStreamStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<crate::v1::SendStreamResponse, tonic::Status>,
-            > + std::marker::Send
+            >
+            + std::marker::Send
             + 'static;
         /// Streaming version of Send. Requests start in the order sent, and responses are sent in
         /// completion order (match them by `correlation_id`). Messages sent to one queue on one stream are
@@ -2314,9 +2288,7 @@ pub mod queue_server {
         fn send_stream(
             &self,
             request: tonic::Request<tonic::Streaming<crate::v1::SendRequest>>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<Self::SendStreamStream>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<Self::SendStreamStream>, tonic::Status>> + std::marker::Send;
         /// Receives messages, waiting up to `wait_ms` for the first one. A failed call leases nothing,
         /// except with UNKNOWN: the response may have been lost, and its messages are then redelivered
         /// only after their leases expire. The same is true after a lost connection, so prefer
@@ -2325,28 +2297,28 @@ pub mod queue_server {
         fn receive(
             &self,
             request: tonic::Request<super::ReceiveRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::ReceiveResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::ReceiveResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Receive with an attempt id, which makes retries safe. A retry with the same id within five
         /// minutes returns the same messages and receipts, except those already settled or extended, and
         /// restarts their leases.
         fn receive_attempt(
             &self,
             request: tonic::Request<super::ReceiveAttemptRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::ReceiveResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::ReceiveResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Server streaming response type for the StreamingReceive method.
         type StreamingReceiveStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::StreamingReceiveResponse, tonic::Status>,
-            > + std::marker::Send
+                Item = std::result::Result<
+                    super::StreamingReceiveResponse,
+                    tonic::Status,
+                >,
+            >
+            + std::marker::Send
             + 'static;
         /// Streams messages. The client grants credit (a number of messages) and settles messages on the
         /// same stream. When the stream ends, unsettled messages are released immediately. They count as
@@ -2356,12 +2328,10 @@ pub mod queue_server {
         fn streaming_receive(
             &self,
             request: tonic::Request<tonic::Streaming<super::StreamingReceiveRequest>>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<Self::StreamingReceiveStream>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<Self::StreamingReceiveStream>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// The next four calls each apply to at most 1,000 leased messages of one queue. Messages succeed
         /// or fail individually: check every result.
         ///
@@ -2369,37 +2339,42 @@ pub mod queue_server {
         fn acknowledge(
             &self,
             request: tonic::Request<crate::v1::AcknowledgeRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<crate::v1::SettleResponse>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::SettleResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Releases messages for redelivery.
         fn release(
             &self,
             request: tonic::Request<crate::v1::ReleaseRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<crate::v1::SettleResponse>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::SettleResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Rejects messages: moves them to the dead-letter queue, or drops them if there is none.
         fn reject(
             &self,
             request: tonic::Request<crate::v1::RejectRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<crate::v1::SettleResponse>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::SettleResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Extends the leases of messages.
         fn extend(
             &self,
             request: tonic::Request<crate::v1::ExtendRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<crate::v1::SettleResponse>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::SettleResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Returns messages without leasing them, oldest first, with pagination.
         fn peek(
             &self,
             request: tonic::Request<super::PeekRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<crate::v1::PeekResponse>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::PeekResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
     }
     /// Queues deliver each message to one consumer at a time, until it is settled.
     ///
@@ -2428,7 +2403,10 @@ pub mod queue_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -2504,16 +2482,14 @@ pub mod queue_server {
                         })
                     })
                 }
-                "/kontiki.v1.Queue/DescribeQueue" => server.serve(
-                    req,
-                    decode::<crate::v1::DescribeQueueRequest>,
-                    |inner, request| {
+                "/kontiki.v1.Queue/DescribeQueue" => {
+                    server.serve(req, decode::<crate::v1::DescribeQueueRequest>, |inner, request| {
                         Box::pin(async move {
                             let call = <T as Queue>::describe_queue(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
+                    })
+                }
                 "/kontiki.v1.Queue/ListQueues" => {
                     server.serve(req, decode::<crate::v1::ListQueuesRequest>, |inner, request| {
                         Box::pin(async move {
@@ -2541,17 +2517,24 @@ pub mod queue_server {
                 "/kontiki.v1.Queue/Redrive" => {
                     #[allow(non_camel_case_types)]
                     struct RedriveSvc<T: Queue>(pub Arc<T>);
-                    impl<T: Queue> tonic::server::ServerStreamingService<crate::v1::RedriveRequest> for RedriveSvc<T> {
+                    impl<
+                        T: Queue,
+                    > tonic::server::ServerStreamingService<crate::v1::RedriveRequest>
+                    for RedriveSvc<T> {
                         type Response = crate::v1::RedriveProgress;
                         type ResponseStream = T::RedriveStream;
-                        type Future =
-                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<crate::v1::RedriveRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Queue>::redrive(&inner, request).await };
+                            let fut = async move {
+                                <T as Queue>::redrive(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -2593,27 +2576,22 @@ pub mod queue_server {
                         })
                     })
                 }
-                "/kontiki.v1.Queue/DescribeRedrive" => server.serve(
-                    req,
-                    decode::<crate::v1::DescribeRedriveRequest>,
-                    |inner, request| {
+                "/kontiki.v1.Queue/DescribeRedrive" => {
+                    server.serve(req, decode::<crate::v1::DescribeRedriveRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Queue>::describe_redrive(&inner, typed_request(request));
+                            let call = <T as Queue>::describe_redrive(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
-                "/kontiki.v1.Queue/CancelRedrive" => server.serve(
-                    req,
-                    decode::<crate::v1::CancelRedriveRequest>,
-                    |inner, request| {
+                    })
+                }
+                "/kontiki.v1.Queue/CancelRedrive" => {
+                    server.serve(req, decode::<crate::v1::CancelRedriveRequest>, |inner, request| {
                         Box::pin(async move {
                             let call = <T as Queue>::cancel_redrive(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
+                    })
+                }
                 "/kontiki.v1.Queue/Send" => {
                     server.serve(req, decode::<crate::v1::SendRequest>, |inner, request| {
                         Box::pin(async move {
@@ -2625,18 +2603,26 @@ pub mod queue_server {
                 "/kontiki.v1.Queue/SendStream" => {
                     #[allow(non_camel_case_types)]
                     struct SendStreamSvc<T: Queue>(pub Arc<T>);
-                    impl<T: Queue> tonic::server::StreamingService<crate::v1::SendRequest> for SendStreamSvc<T> {
+                    impl<
+                        T: Queue,
+                    > tonic::server::StreamingService<crate::v1::SendRequest>
+                    for SendStreamSvc<T> {
                         type Response = crate::v1::SendStreamResponse;
                         type ResponseStream = T::SendStreamStream;
-                        type Future =
-                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<tonic::Streaming<crate::v1::SendRequest>>,
+                            request: tonic::Request<
+                                tonic::Streaming<crate::v1::SendRequest>,
+                            >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Queue>::send_stream(&inner, request).await };
+                            let fut = async move {
+                                <T as Queue>::send_stream(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -2673,8 +2659,7 @@ pub mod queue_server {
                 "/kontiki.v1.Queue/ReceiveAttempt" => {
                     server.serve(req, decode::<super::ReceiveAttemptRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Queue>::receive_attempt(&inner, typed_request(request));
+                            let call = <T as Queue>::receive_attempt(&inner, typed_request(request));
                             erased_response(call.await)
                         })
                     })
@@ -2682,13 +2667,16 @@ pub mod queue_server {
                 "/kontiki.v1.Queue/StreamingReceive" => {
                     #[allow(non_camel_case_types)]
                     struct StreamingReceiveSvc<T: Queue>(pub Arc<T>);
-                    impl<T: Queue> tonic::server::StreamingService<super::StreamingReceiveRequest>
-                        for StreamingReceiveSvc<T>
-                    {
+                    impl<
+                        T: Queue,
+                    > tonic::server::StreamingService<super::StreamingReceiveRequest>
+                    for StreamingReceiveSvc<T> {
                         type Response = super::StreamingReceiveResponse;
                         type ResponseStream = T::StreamingReceiveStream;
-                        type Future =
-                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<
@@ -2764,16 +2752,25 @@ pub mod queue_server {
                         })
                     })
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -2803,7 +2800,7 @@ pub mod exchanges_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with ExchangesServer.
@@ -2813,83 +2810,77 @@ pub mod exchanges_server {
         fn create_exchange(
             &self,
             request: tonic::Request<crate::v1::CreateExchangeRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::CreateExchangeResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::CreateExchangeResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Deletes an exchange and all bindings from and to it.
         fn delete_exchange(
             &self,
             request: tonic::Request<crate::v1::DeleteExchangeRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::DeleteExchangeResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::DeleteExchangeResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Lists exchanges in name order, with pagination.
         fn list_exchanges(
             &self,
             request: tonic::Request<crate::v1::ListExchangesRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::ListExchangesResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::ListExchangesResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Returns an exchange's definition and number of bindings.
         fn describe_exchange(
             &self,
             request: tonic::Request<crate::v1::DescribeExchangeRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::DescribeExchangeResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::DescribeExchangeResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Binds a queue or another exchange to an exchange. The binding is in effect on every node when
         /// the call returns. Succeeds without changes if the binding exists. If bindings form a cycle, a
         /// message passes through each exchange once. Deleting a queue deletes its bindings.
         fn bind(
             &self,
             request: tonic::Request<crate::v1::BindRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<crate::v1::BindResponse>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::BindResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Removes a binding.
         fn unbind(
             &self,
             request: tonic::Request<crate::v1::UnbindRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<crate::v1::UnbindResponse>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::UnbindResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Lists bindings in id order, with pagination.
         fn list_bindings(
             &self,
             request: tonic::Request<crate::v1::ListBindingsRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::ListBindingsResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::ListBindingsResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Publishes messages to one exchange. Returns when a quorum of each destination queue has the
         /// messages on disk. Messages succeed or fail individually: check every result.
         fn publish(
             &self,
             request: tonic::Request<crate::v1::PublishRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::PublishResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::PublishResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Server streaming response type for the PublishStream method.
         type PublishStreamStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<crate::v1::PublishStreamResponse, tonic::Status>,
-            > + std::marker::Send
+                Item = std::result::Result<
+                    crate::v1::PublishStreamResponse,
+                    tonic::Status,
+                >,
+            >
+            + std::marker::Send
             + 'static;
         /// Streaming version of Publish. Each queue stores the messages of one stream in request order,
         /// even across exchanges, except for messages that fail. Responses are sent in request order too.
@@ -2899,9 +2890,10 @@ pub mod exchanges_server {
         fn publish_stream(
             &self,
             request: tonic::Request<tonic::Streaming<crate::v1::PublishRequest>>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<Self::PublishStreamStream>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<Self::PublishStreamStream>,
+            tonic::Status,
+        >> + std::marker::Send;
     }
     /// Exchanges route messages to queues. A message is published to an exchange with a routing key and
     /// headers, and is copied to every queue with a matching binding. A queue receives each message
@@ -2931,7 +2923,10 @@ pub mod exchanges_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -2991,50 +2986,38 @@ pub mod exchanges_server {
                 max_encoding_message_size: self.max_encoding_message_size,
             };
             match req.uri().path() {
-                "/kontiki.v1.Exchanges/CreateExchange" => server.serve(
-                    req,
-                    decode::<crate::v1::CreateExchangeRequest>,
-                    |inner, request| {
+                "/kontiki.v1.Exchanges/CreateExchange" => {
+                    server.serve(req, decode::<crate::v1::CreateExchangeRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Exchanges>::create_exchange(&inner, typed_request(request));
+                            let call = <T as Exchanges>::create_exchange(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
-                "/kontiki.v1.Exchanges/DeleteExchange" => server.serve(
-                    req,
-                    decode::<crate::v1::DeleteExchangeRequest>,
-                    |inner, request| {
+                    })
+                }
+                "/kontiki.v1.Exchanges/DeleteExchange" => {
+                    server.serve(req, decode::<crate::v1::DeleteExchangeRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Exchanges>::delete_exchange(&inner, typed_request(request));
+                            let call = <T as Exchanges>::delete_exchange(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
-                "/kontiki.v1.Exchanges/ListExchanges" => server.serve(
-                    req,
-                    decode::<crate::v1::ListExchangesRequest>,
-                    |inner, request| {
+                    })
+                }
+                "/kontiki.v1.Exchanges/ListExchanges" => {
+                    server.serve(req, decode::<crate::v1::ListExchangesRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Exchanges>::list_exchanges(&inner, typed_request(request));
+                            let call = <T as Exchanges>::list_exchanges(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
-                "/kontiki.v1.Exchanges/DescribeExchange" => server.serve(
-                    req,
-                    decode::<crate::v1::DescribeExchangeRequest>,
-                    |inner, request| {
+                    })
+                }
+                "/kontiki.v1.Exchanges/DescribeExchange" => {
+                    server.serve(req, decode::<crate::v1::DescribeExchangeRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Exchanges>::describe_exchange(&inner, typed_request(request));
+                            let call = <T as Exchanges>::describe_exchange(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
+                    })
+                }
                 "/kontiki.v1.Exchanges/Bind" => {
                     server.serve(req, decode::<crate::v1::BindRequest>, |inner, request| {
                         Box::pin(async move {
@@ -3054,8 +3037,7 @@ pub mod exchanges_server {
                 "/kontiki.v1.Exchanges/ListBindings" => {
                     server.serve(req, decode::<crate::v1::ListBindingsRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Exchanges>::list_bindings(&inner, typed_request(request));
+                            let call = <T as Exchanges>::list_bindings(&inner, typed_request(request));
                             erased_response(call.await)
                         })
                     })
@@ -3071,16 +3053,21 @@ pub mod exchanges_server {
                 "/kontiki.v1.Exchanges/PublishStream" => {
                     #[allow(non_camel_case_types)]
                     struct PublishStreamSvc<T: Exchanges>(pub Arc<T>);
-                    impl<T: Exchanges> tonic::server::StreamingService<crate::v1::PublishRequest>
-                        for PublishStreamSvc<T>
-                    {
+                    impl<
+                        T: Exchanges,
+                    > tonic::server::StreamingService<crate::v1::PublishRequest>
+                    for PublishStreamSvc<T> {
                         type Response = crate::v1::PublishStreamResponse;
                         type ResponseStream = T::PublishStreamStream;
-                        type Future =
-                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<tonic::Streaming<crate::v1::PublishRequest>>,
+                            request: tonic::Request<
+                                tonic::Streaming<crate::v1::PublishRequest>,
+                            >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
@@ -3111,16 +3098,25 @@ pub mod exchanges_server {
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -3150,7 +3146,7 @@ pub mod feeds_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with FeedsServer.
@@ -3159,45 +3155,37 @@ pub mod feeds_server {
         fn create_feed(
             &self,
             request: tonic::Request<crate::v1::CreateFeedRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::CreateFeedResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::CreateFeedResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Returns a feed's definition and progress.
         fn describe_feed(
             &self,
             request: tonic::Request<crate::v1::DescribeFeedRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::DescribeFeedResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::DescribeFeedResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Omits the record at which a feed is paused because the queue refuses it as invalid or too
         /// large. Fails with FAILED_PRECONDITION unless the feed is paused at exactly that record, so a
         /// repeated call never skips another one. The record stays in its topic.
         fn skip_feed_record(
             &self,
             request: tonic::Request<crate::v1::SkipFeedRecordRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::SkipFeedRecordResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::SkipFeedRecordResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Gives a feed another owner. The feed keeps its positions. Requires the role `administrator` and
         /// feature level 12.
         fn set_feed_owner(
             &self,
             request: tonic::Request<crate::v1::SetFeedOwnerRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::SetFeedOwnerResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::SetFeedOwnerResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
     }
     /// A feed is a durable subscription whose consumer is the cluster: it copies each matching record to
     /// a queue exactly once, for competing consumers on any protocol. It pauses while the queue is full,
@@ -3229,7 +3217,10 @@ pub mod feeds_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -3305,17 +3296,14 @@ pub mod feeds_server {
                         })
                     })
                 }
-                "/kontiki.v1.Feeds/SkipFeedRecord" => server.serve(
-                    req,
-                    decode::<crate::v1::SkipFeedRecordRequest>,
-                    |inner, request| {
+                "/kontiki.v1.Feeds/SkipFeedRecord" => {
+                    server.serve(req, decode::<crate::v1::SkipFeedRecordRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Feeds>::skip_feed_record(&inner, typed_request(request));
+                            let call = <T as Feeds>::skip_feed_record(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
+                    })
+                }
                 "/kontiki.v1.Feeds/SetFeedOwner" => {
                     server.serve(req, decode::<crate::v1::SetFeedOwnerRequest>, |inner, request| {
                         Box::pin(async move {
@@ -3324,16 +3312,25 @@ pub mod feeds_server {
                         })
                     })
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -3363,7 +3360,7 @@ pub mod inspection_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with InspectionServer.
@@ -3373,33 +3370,27 @@ pub mod inspection_server {
         fn scan_queue(
             &self,
             request: tonic::Request<crate::v1::ScanQueueRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::ScanQueueResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::ScanQueueResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Counts messages by dead-letter reason and origin.
         fn summarize_queue(
             &self,
             request: tonic::Request<crate::v1::SummarizeQueueRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::SummarizeQueueResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::SummarizeQueueResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Deletes available, scheduled and leased messages, and counts them in `purged_total`. Repeating
         /// the call is safe. Requires feature level 8.
         fn delete_messages(
             &self,
             request: tonic::Request<crate::v1::DeleteMessagesRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::DeleteMessagesResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::DeleteMessagesResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
     }
     /// Searches, summarizes and deletes the messages of a queue, typically dead letters.
     ///
@@ -3428,7 +3419,10 @@ pub mod inspection_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -3491,44 +3485,46 @@ pub mod inspection_server {
                 "/kontiki.v1.Inspection/ScanQueue" => {
                     server.serve(req, decode::<crate::v1::ScanQueueRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Inspection>::scan_queue(&inner, typed_request(request));
+                            let call = <T as Inspection>::scan_queue(&inner, typed_request(request));
                             erased_response(call.await)
                         })
                     })
                 }
-                "/kontiki.v1.Inspection/SummarizeQueue" => server.serve(
-                    req,
-                    decode::<crate::v1::SummarizeQueueRequest>,
-                    |inner, request| {
+                "/kontiki.v1.Inspection/SummarizeQueue" => {
+                    server.serve(req, decode::<crate::v1::SummarizeQueueRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Inspection>::summarize_queue(&inner, typed_request(request));
+                            let call = <T as Inspection>::summarize_queue(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
-                "/kontiki.v1.Inspection/DeleteMessages" => server.serve(
-                    req,
-                    decode::<crate::v1::DeleteMessagesRequest>,
-                    |inner, request| {
+                    })
+                }
+                "/kontiki.v1.Inspection/DeleteMessages" => {
+                    server.serve(req, decode::<crate::v1::DeleteMessagesRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Inspection>::delete_messages(&inner, typed_request(request));
+                            let call = <T as Inspection>::delete_messages(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                    })
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -3558,7 +3554,7 @@ pub mod lookups_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with LookupsServer.
@@ -3567,24 +3563,20 @@ pub mod lookups_server {
         fn get(
             &self,
             request: tonic::Request<crate::v1::GetRecordsRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::GetRecordsResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::GetRecordsResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Returns the newest records of a range of keys from all partitions, in byte order of the keys.
         /// Keys that agree in their first 1,024 bytes are in no particular order among themselves.
         /// A key is listed once for each partition in which it has a value.
         fn list(
             &self,
             request: tonic::Request<crate::v1::ListRecordsRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::ListRecordsResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::ListRecordsResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
     }
     /// Reads the newest record of each key in a compacted topic that has the setting `lookups=true`.
     /// Any node can handle any call. A read includes every write that was acknowledged before it, except
@@ -3610,7 +3602,10 @@ pub mod lookups_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -3686,16 +3681,25 @@ pub mod lookups_server {
                         })
                     })
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -3776,7 +3780,7 @@ pub mod groups_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with GroupsServer.
@@ -3784,7 +3788,8 @@ pub mod groups_server {
         /// Server streaming response type for the Join method.
         type JoinStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<crate::v1::JoinGroupResponse, tonic::Status>,
-            > + std::marker::Send
+            >
+            + std::marker::Send
             + 'static;
         /// Joins a group for the lifetime of the stream. Responses carry the member's partition
         /// assignment. When a partition is revoked, the client stops processing it, commits, and releases
@@ -3796,49 +3801,39 @@ pub mod groups_server {
         fn join(
             &self,
             request: tonic::Request<tonic::Streaming<crate::v1::JoinGroupRequest>>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<Self::JoinStream>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<Self::JoinStream>, tonic::Status>> + std::marker::Send;
         /// Sets or deletes the committed offsets of a group that has no members.
         fn reset_offsets(
             &self,
             request: tonic::Request<crate::v1::ResetOffsetsRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::ResetOffsetsResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::ResetOffsetsResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Returns a group's state, members, committed offsets and lag.
         fn describe_group(
             &self,
             request: tonic::Request<crate::v1::DescribeGroupRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<super::DescribeGroupResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<super::DescribeGroupResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Lists groups in name order, with pagination.
         fn list_groups(
             &self,
             request: tonic::Request<crate::v1::ListGroupsRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::ListGroupsResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::ListGroupsResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Deletes a group and its committed offsets. The group must have no members.
         fn delete_group(
             &self,
             request: tonic::Request<crate::v1::DeleteGroupRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::DeleteGroupResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::DeleteGroupResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
     }
     /// Consumer groups. The members of a group share the partitions of topics, so that each partition is
     /// read by one member, and commit their offsets to the group. This service handles assignment and
@@ -3867,7 +3862,10 @@ pub mod groups_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -3930,17 +3928,26 @@ pub mod groups_server {
                 "/kontiki.v1.Groups/Join" => {
                     #[allow(non_camel_case_types)]
                     struct JoinSvc<T: Groups>(pub Arc<T>);
-                    impl<T: Groups> tonic::server::StreamingService<crate::v1::JoinGroupRequest> for JoinSvc<T> {
+                    impl<
+                        T: Groups,
+                    > tonic::server::StreamingService<crate::v1::JoinGroupRequest>
+                    for JoinSvc<T> {
                         type Response = crate::v1::JoinGroupResponse;
                         type ResponseStream = T::JoinStream;
-                        type Future =
-                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<tonic::Streaming<crate::v1::JoinGroupRequest>>,
+                            request: tonic::Request<
+                                tonic::Streaming<crate::v1::JoinGroupRequest>,
+                            >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Groups>::join(&inner, request).await };
+                            let fut = async move {
+                                <T as Groups>::join(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -3974,17 +3981,14 @@ pub mod groups_server {
                         })
                     })
                 }
-                "/kontiki.v1.Groups/DescribeGroup" => server.serve(
-                    req,
-                    decode::<crate::v1::DescribeGroupRequest>,
-                    |inner, request| {
+                "/kontiki.v1.Groups/DescribeGroup" => {
+                    server.serve(req, decode::<crate::v1::DescribeGroupRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Groups>::describe_group(&inner, typed_request(request));
+                            let call = <T as Groups>::describe_group(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
+                    })
+                }
                 "/kontiki.v1.Groups/ListGroups" => {
                     server.serve(req, decode::<crate::v1::ListGroupsRequest>, |inner, request| {
                         Box::pin(async move {
@@ -4001,16 +4005,25 @@ pub mod groups_server {
                         })
                     })
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -4040,7 +4053,7 @@ pub mod mirrors_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with MirrorsServer.
@@ -4050,53 +4063,43 @@ pub mod mirrors_server {
         fn sync_mirror(
             &self,
             request: tonic::Request<crate::v1::SyncMirrorRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::SyncMirrorResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::SyncMirrorResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Lists the mirrors that the caller may describe, also promoted ones, in name order.
         fn list_mirrors(
             &self,
             request: tonic::Request<crate::v1::ListMirrorsRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::ListMirrorsResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::ListMirrorsResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Copies a range of a partition's offsets, if it begins at the mirror's log end.
         fn append_mirror(
             &self,
             request: tonic::Request<crate::v1::AppendMirrorRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::AppendMirrorResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::AppendMirrorResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Copies committed offsets of a consumer group. An offset is kept if the group has committed it
         /// in this cluster, or if it is a newer copy.
         fn copy_offsets(
             &self,
             request: tonic::Request<crate::v1::CopyOffsetsRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::CopyOffsetsResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::CopyOffsetsResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Makes a mirror an ordinary topic, and returns when all its partitions accept writes.
         fn promote_mirror(
             &self,
             request: tonic::Request<crate::v1::PromoteMirrorRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::PromoteMirrorResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::PromoteMirrorResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
     }
     /// A mirror is a topic that has the records of a Kafka topic at the same offsets. `kontiki link` uses
     /// this service. Until its promotion, a mirror refuses all other writes (code 115), and deletes
@@ -4122,7 +4125,10 @@ pub mod mirrors_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -4201,8 +4207,7 @@ pub mod mirrors_server {
                 "/kontiki.v1.Mirrors/AppendMirror" => {
                     server.serve(req, decode::<crate::v1::AppendMirrorRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Mirrors>::append_mirror(&inner, typed_request(request));
+                            let call = <T as Mirrors>::append_mirror(&inner, typed_request(request));
                             erased_response(call.await)
                         })
                     })
@@ -4215,27 +4220,33 @@ pub mod mirrors_server {
                         })
                     })
                 }
-                "/kontiki.v1.Mirrors/PromoteMirror" => server.serve(
-                    req,
-                    decode::<crate::v1::PromoteMirrorRequest>,
-                    |inner, request| {
+                "/kontiki.v1.Mirrors/PromoteMirror" => {
+                    server.serve(req, decode::<crate::v1::PromoteMirrorRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Mirrors>::promote_mirror(&inner, typed_request(request));
+                            let call = <T as Mirrors>::promote_mirror(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                    })
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -4265,7 +4276,7 @@ pub mod requests_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with RequestsServer.
@@ -4279,20 +4290,19 @@ pub mod requests_server {
         fn request(
             &self,
             request: tonic::Request<crate::v1::RequestRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::RequestResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::RequestResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Replies to a request, through any node. Fails with NOT_FOUND (code 1042) if the caller is no
         /// longer waiting: it has timed out, disconnected, or already received a reply.
         fn reply(
             &self,
             request: tonic::Request<crate::v1::ReplyRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<crate::v1::ReplyResponse>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::ReplyResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
     }
     /// Request/reply messaging. A request is a queue message: a consumer receives it, processes it,
     /// replies, and acknowledges it. The caller and the consumer may be connected to different nodes.
@@ -4321,7 +4331,10 @@ pub mod requests_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -4397,16 +4410,25 @@ pub mod requests_server {
                         })
                     })
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -4436,7 +4458,7 @@ pub mod schemas_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with SchemasServer.
@@ -4446,116 +4468,98 @@ pub mod schemas_server {
         fn register_schema(
             &self,
             request: tonic::Request<crate::v1::RegisterSchemaRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::RegisterSchemaResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::RegisterSchemaResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Checks whether a schema could be added to a subject.
         fn check_schema(
             &self,
             request: tonic::Request<crate::v1::CheckSchemaRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::CheckSchemaResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::CheckSchemaResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Returns the version of a subject that has a given schema.
         fn lookup_schema(
             &self,
             request: tonic::Request<crate::v1::LookupSchemaRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::LookupSchemaResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::LookupSchemaResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Returns a schema by its id, and the versions that have it.
         fn get_schema(
             &self,
             request: tonic::Request<crate::v1::GetSchemaRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::GetSchemaResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::GetSchemaResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Returns one version of a subject.
         fn get_schema_version(
             &self,
             request: tonic::Request<crate::v1::GetSchemaVersionRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::GetSchemaVersionResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::GetSchemaVersionResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Lists subjects by name.
         fn list_subjects(
             &self,
             request: tonic::Request<crate::v1::ListSubjectsRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::ListSubjectsResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::ListSubjectsResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Returns a subject's versions and converters.
         fn describe_subject(
             &self,
             request: tonic::Request<crate::v1::DescribeSubjectRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::DescribeSubjectResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::DescribeSubjectResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Deletes one version of a subject, or all of them.
         fn delete_schemas(
             &self,
             request: tonic::Request<crate::v1::DeleteSchemasRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::DeleteSchemasResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::DeleteSchemasResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Returns the settings of a subject or of the registry.
         fn get_schema_config(
             &self,
             request: tonic::Request<crate::v1::GetSchemaConfigRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<crate::v1::SchemaConfig>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::SchemaConfig>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Changes the settings of a subject or of the registry.
         fn alter_schema_config(
             &self,
             request: tonic::Request<crate::v1::AlterSchemaConfigRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<crate::v1::SchemaConfig>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::SchemaConfig>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Adds a converter to a subject, or replaces the one between the same versions.
         fn set_converter(
             &self,
             request: tonic::Request<crate::v1::SetConverterRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::SetConverterResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::SetConverterResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Deletes a converter.
         fn delete_converter(
             &self,
             request: tonic::Request<crate::v1::DeleteConverterRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::DeleteConverterResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::DeleteConverterResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
     }
     /// The schema registry, which Confluent's REST API also serves. Any node can handle any call.
     ///
@@ -4590,7 +4594,10 @@ pub mod schemas_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -4650,17 +4657,14 @@ pub mod schemas_server {
                 max_encoding_message_size: self.max_encoding_message_size,
             };
             match req.uri().path() {
-                "/kontiki.v1.Schemas/RegisterSchema" => server.serve(
-                    req,
-                    decode::<crate::v1::RegisterSchemaRequest>,
-                    |inner, request| {
+                "/kontiki.v1.Schemas/RegisterSchema" => {
+                    server.serve(req, decode::<crate::v1::RegisterSchemaRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Schemas>::register_schema(&inner, typed_request(request));
+                            let call = <T as Schemas>::register_schema(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
+                    })
+                }
                 "/kontiki.v1.Schemas/CheckSchema" => {
                     server.serve(req, decode::<crate::v1::CheckSchemaRequest>, |inner, request| {
                         Box::pin(async move {
@@ -4672,8 +4676,7 @@ pub mod schemas_server {
                 "/kontiki.v1.Schemas/LookupSchema" => {
                     server.serve(req, decode::<crate::v1::LookupSchemaRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Schemas>::lookup_schema(&inner, typed_request(request));
+                            let call = <T as Schemas>::lookup_schema(&inner, typed_request(request));
                             erased_response(call.await)
                         })
                     })
@@ -4686,100 +4689,89 @@ pub mod schemas_server {
                         })
                     })
                 }
-                "/kontiki.v1.Schemas/GetSchemaVersion" => server.serve(
-                    req,
-                    decode::<crate::v1::GetSchemaVersionRequest>,
-                    |inner, request| {
+                "/kontiki.v1.Schemas/GetSchemaVersion" => {
+                    server.serve(req, decode::<crate::v1::GetSchemaVersionRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Schemas>::get_schema_version(&inner, typed_request(request));
+                            let call = <T as Schemas>::get_schema_version(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
+                    })
+                }
                 "/kontiki.v1.Schemas/ListSubjects" => {
                     server.serve(req, decode::<crate::v1::ListSubjectsRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Schemas>::list_subjects(&inner, typed_request(request));
+                            let call = <T as Schemas>::list_subjects(&inner, typed_request(request));
                             erased_response(call.await)
                         })
                     })
                 }
-                "/kontiki.v1.Schemas/DescribeSubject" => server.serve(
-                    req,
-                    decode::<crate::v1::DescribeSubjectRequest>,
-                    |inner, request| {
+                "/kontiki.v1.Schemas/DescribeSubject" => {
+                    server.serve(req, decode::<crate::v1::DescribeSubjectRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Schemas>::describe_subject(&inner, typed_request(request));
+                            let call = <T as Schemas>::describe_subject(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
-                "/kontiki.v1.Schemas/DeleteSchemas" => server.serve(
-                    req,
-                    decode::<crate::v1::DeleteSchemasRequest>,
-                    |inner, request| {
+                    })
+                }
+                "/kontiki.v1.Schemas/DeleteSchemas" => {
+                    server.serve(req, decode::<crate::v1::DeleteSchemasRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Schemas>::delete_schemas(&inner, typed_request(request));
+                            let call = <T as Schemas>::delete_schemas(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
-                "/kontiki.v1.Schemas/GetSchemaConfig" => server.serve(
-                    req,
-                    decode::<crate::v1::GetSchemaConfigRequest>,
-                    |inner, request| {
+                    })
+                }
+                "/kontiki.v1.Schemas/GetSchemaConfig" => {
+                    server.serve(req, decode::<crate::v1::GetSchemaConfigRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Schemas>::get_schema_config(&inner, typed_request(request));
+                            let call = <T as Schemas>::get_schema_config(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
-                "/kontiki.v1.Schemas/AlterSchemaConfig" => server.serve(
-                    req,
-                    decode::<crate::v1::AlterSchemaConfigRequest>,
-                    |inner, request| {
+                    })
+                }
+                "/kontiki.v1.Schemas/AlterSchemaConfig" => {
+                    server.serve(req, decode::<crate::v1::AlterSchemaConfigRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Schemas>::alter_schema_config(&inner, typed_request(request));
+                            let call = <T as Schemas>::alter_schema_config(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
+                    })
+                }
                 "/kontiki.v1.Schemas/SetConverter" => {
                     server.serve(req, decode::<crate::v1::SetConverterRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Schemas>::set_converter(&inner, typed_request(request));
+                            let call = <T as Schemas>::set_converter(&inner, typed_request(request));
                             erased_response(call.await)
                         })
                     })
                 }
-                "/kontiki.v1.Schemas/DeleteConverter" => server.serve(
-                    req,
-                    decode::<crate::v1::DeleteConverterRequest>,
-                    |inner, request| {
+                "/kontiki.v1.Schemas/DeleteConverter" => {
+                    server.serve(req, decode::<crate::v1::DeleteConverterRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Schemas>::delete_converter(&inner, typed_request(request));
+                            let call = <T as Schemas>::delete_converter(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                    })
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -4827,8 +4819,10 @@ pub struct DescribeTopicResponse {
     #[prost(uint64, tag = "2")]
     pub topic_id: u64,
     #[prost(map = "string, string", tag = "3")]
-    pub settings:
-        ::std::collections::HashMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
+    pub settings: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
     #[prost(message, repeated, tag = "4")]
     pub partitions: ::prost::alloc::vec::Vec<PartitionDescription>,
     #[prost(bool, tag = "5")]
@@ -4846,7 +4840,7 @@ pub mod topics_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with TopicsServer.
@@ -4855,64 +4849,52 @@ pub mod topics_server {
         fn create_topic(
             &self,
             request: tonic::Request<crate::v1::CreateTopicRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::CreateTopicResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::CreateTopicResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Changes a topic's settings. For a queue, use `Queue.AlterQueue`.
         fn alter_topic(
             &self,
             request: tonic::Request<crate::v1::AlterTopicRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::AlterTopicResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::AlterTopicResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Returns a topic's settings, partitions, sizes and offsets. Also accepts a queue, and then
         /// returns the queue's settings.
         fn describe_topic(
             &self,
             request: tonic::Request<crate::v1::DescribeTopicRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<super::DescribeTopicResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<super::DescribeTopicResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Lists topics in name order, with pagination.
         fn list_topics(
             &self,
             request: tonic::Request<crate::v1::ListTopicsRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::ListTopicsResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::ListTopicsResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Deletes a topic and its records. The name can be reused immediately; disk space is freed in the
         /// background. For a queue, use `Queue.DeleteQueue`.
         fn delete_topic(
             &self,
             request: tonic::Request<crate::v1::DeleteTopicRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::DeleteTopicResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::DeleteTopicResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Increases the number of partitions. This may change which partition a key maps to.
         fn add_partitions(
             &self,
             request: tonic::Request<crate::v1::AddPartitionsRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::AddPartitionsResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::AddPartitionsResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
     }
     /// Creates, alters, describes and deletes topics.
     #[derive(Debug)]
@@ -4936,7 +4918,10 @@ pub mod topics_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -5012,17 +4997,14 @@ pub mod topics_server {
                         })
                     })
                 }
-                "/kontiki.v1.Topics/DescribeTopic" => server.serve(
-                    req,
-                    decode::<crate::v1::DescribeTopicRequest>,
-                    |inner, request| {
+                "/kontiki.v1.Topics/DescribeTopic" => {
+                    server.serve(req, decode::<crate::v1::DescribeTopicRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Topics>::describe_topic(&inner, typed_request(request));
+                            let call = <T as Topics>::describe_topic(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
+                    })
+                }
                 "/kontiki.v1.Topics/ListTopics" => {
                     server.serve(req, decode::<crate::v1::ListTopicsRequest>, |inner, request| {
                         Box::pin(async move {
@@ -5039,27 +5021,33 @@ pub mod topics_server {
                         })
                     })
                 }
-                "/kontiki.v1.Topics/AddPartitions" => server.serve(
-                    req,
-                    decode::<crate::v1::AddPartitionsRequest>,
-                    |inner, request| {
+                "/kontiki.v1.Topics/AddPartitions" => {
+                    server.serve(req, decode::<crate::v1::AddPartitionsRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Topics>::add_partitions(&inner, typed_request(request));
+                            let call = <T as Topics>::add_partitions(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                    })
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -5089,7 +5077,7 @@ pub mod tracking_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with TrackingServer.
@@ -5099,22 +5087,18 @@ pub mod tracking_server {
         fn find_message(
             &self,
             request: tonic::Request<crate::v1::FindMessageRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::FindMessageResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::FindMessageResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Returns how many of a queue's messages were sent, processed and failed.
         fn describe_processing(
             &self,
             request: tonic::Request<crate::v1::DescribeProcessingRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::DescribeProcessingResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::DescribeProcessingResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
     }
     /// Reports what happened to messages. Any node can handle any call.
     #[derive(Debug)]
@@ -5138,7 +5122,10 @@ pub mod tracking_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -5201,35 +5188,38 @@ pub mod tracking_server {
                 "/kontiki.v1.Tracking/FindMessage" => {
                     server.serve(req, decode::<crate::v1::FindMessageRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Tracking>::find_message(&inner, typed_request(request));
+                            let call = <T as Tracking>::find_message(&inner, typed_request(request));
                             erased_response(call.await)
                         })
                     })
                 }
-                "/kontiki.v1.Tracking/DescribeProcessing" => server.serve(
-                    req,
-                    decode::<crate::v1::DescribeProcessingRequest>,
-                    |inner, request| {
+                "/kontiki.v1.Tracking/DescribeProcessing" => {
+                    server.serve(req, decode::<crate::v1::DescribeProcessingRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call = <T as Tracking>::describe_processing(
-                                &inner,
-                                typed_request(request),
-                            );
+                            let call = <T as Tracking>::describe_processing(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                    })
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -5456,7 +5446,7 @@ pub mod transactions_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with TransactionsServer.
@@ -5467,9 +5457,10 @@ pub mod transactions_server {
         fn commit(
             &self,
             request: tonic::Request<super::CommitUnitRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<super::CommitUnitResponse>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<super::CommitUnitResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Validates and stores a unit of work without making it visible: the first phase of a two-phase
         /// commit. The unit must have an idempotency key. A prepared unit can always be committed. It
         /// never expires, and holds its leases, offsets and key until `Decide`. After UNKNOWN, find the
@@ -5477,55 +5468,45 @@ pub mod transactions_server {
         fn prepare(
             &self,
             request: tonic::Request<super::PrepareUnitRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::PrepareUnitResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::PrepareUnitResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Commits a prepared unit of work, or aborts any undecided transaction. Returns when the decision
         /// has taken effect on all shards. Repeating a decision succeeds; the opposite one fails with
         /// CONFLICT (code 301).
         fn decide(
             &self,
             request: tonic::Request<crate::v1::DecideTransactionRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::DecideTransactionResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::DecideTransactionResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Describes a transaction or an idempotency key.
         fn describe(
             &self,
             request: tonic::Request<crate::v1::DescribeTransactionRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::DescribeTransactionResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::DescribeTransactionResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Lists unfinished transactions in id order, with pagination.
         fn list(
             &self,
             request: tonic::Request<crate::v1::ListTransactionsRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::ListTransactionsResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::ListTransactionsResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Returns committed offsets of a consumer group, and whether an unfinished transaction may still
         /// change them. Use it to find the position to resume from after a unit has failed.
         fn fetch_offsets(
             &self,
             request: tonic::Request<crate::v1::FetchStableOffsetsRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::FetchStableOffsetsResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::FetchStableOffsetsResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
     }
     /// Commits units of work, and administers them and Kafka transactions. Any node can handle any call.
     ///
@@ -5556,7 +5537,10 @@ pub mod transactions_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -5632,58 +5616,57 @@ pub mod transactions_server {
                         })
                     })
                 }
-                "/kontiki.v1.Transactions/Decide" => server.serve(
-                    req,
-                    decode::<crate::v1::DecideTransactionRequest>,
-                    |inner, request| {
+                "/kontiki.v1.Transactions/Decide" => {
+                    server.serve(req, decode::<crate::v1::DecideTransactionRequest>, |inner, request| {
                         Box::pin(async move {
                             let call = <T as Transactions>::decide(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
-                "/kontiki.v1.Transactions/Describe" => server.serve(
-                    req,
-                    decode::<crate::v1::DescribeTransactionRequest>,
-                    |inner, request| {
+                    })
+                }
+                "/kontiki.v1.Transactions/Describe" => {
+                    server.serve(req, decode::<crate::v1::DescribeTransactionRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Transactions>::describe(&inner, typed_request(request));
+                            let call = <T as Transactions>::describe(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
-                "/kontiki.v1.Transactions/List" => server.serve(
-                    req,
-                    decode::<crate::v1::ListTransactionsRequest>,
-                    |inner, request| {
+                    })
+                }
+                "/kontiki.v1.Transactions/List" => {
+                    server.serve(req, decode::<crate::v1::ListTransactionsRequest>, |inner, request| {
                         Box::pin(async move {
                             let call = <T as Transactions>::list(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
-                "/kontiki.v1.Transactions/FetchOffsets" => server.serve(
-                    req,
-                    decode::<crate::v1::FetchStableOffsetsRequest>,
-                    |inner, request| {
+                    })
+                }
+                "/kontiki.v1.Transactions/FetchOffsets" => {
+                    server.serve(req, decode::<crate::v1::FetchStableOffsetsRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Transactions>::fetch_offsets(&inner, typed_request(request));
+                            let call = <T as Transactions>::fetch_offsets(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                    })
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -5901,7 +5884,7 @@ pub mod access_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with AccessServer.
@@ -5910,139 +5893,119 @@ pub mod access_server {
         fn who_am_i(
             &self,
             request: tonic::Request<crate::v1::WhoAmIRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<crate::v1::WhoAmIResponse>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::WhoAmIResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         fn create_user(
             &self,
             request: tonic::Request<crate::v1::CreateUserRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::CreateUserResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::CreateUserResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Changes a user. Users who authenticated with their password may always change that password.
         fn alter_user(
             &self,
             request: tonic::Request<crate::v1::AlterUserRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::AlterUserResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::AlterUserResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Changes individual quota limits of a user and leaves the others unchanged.
         fn alter_user_limits(
             &self,
             request: tonic::Request<crate::v1::AlterUserLimitsRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::AlterUserLimitsResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::AlterUserLimitsResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Declares whether a token with a user's name logs in as that user. Requires feature level 11.
         fn set_user_origin(
             &self,
             request: tonic::Request<crate::v1::SetUserOriginRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::SetUserOriginResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::SetUserOriginResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Deletes a user, and the rules, ACLs and permissions that allow it something. Denials are kept.
         fn delete_user(
             &self,
             request: tonic::Request<crate::v1::DeleteUserRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<super::DeleteUserResponse>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<super::DeleteUserResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         fn list_users(
             &self,
             request: tonic::Request<crate::v1::ListUsersRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<super::ListUsersResponse>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<super::ListUsersResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Creates an access key for an application. The secret is returned only once.
         fn create_access_key(
             &self,
             request: tonic::Request<crate::v1::CreateAccessKeyRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::CreateAccessKeyResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::CreateAccessKeyResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         fn delete_access_key(
             &self,
             request: tonic::Request<crate::v1::DeleteAccessKeyRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::DeleteAccessKeyResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::DeleteAccessKeyResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         fn create_role(
             &self,
             request: tonic::Request<crate::v1::CreateRoleRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::CreateRoleResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::CreateRoleResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Deletes a role. Fails if a user has the role or a rule refers to it.
         fn delete_role(
             &self,
             request: tonic::Request<crate::v1::DeleteRoleRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::DeleteRoleResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::DeleteRoleResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         fn list_roles(
             &self,
             request: tonic::Request<crate::v1::ListRolesRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::ListRolesResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::ListRolesResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         fn add_rule(
             &self,
             request: tonic::Request<super::AddRuleRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<super::AddRuleResponse>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::AddRuleResponse>, tonic::Status>> + std::marker::Send;
         fn delete_rule(
             &self,
             request: tonic::Request<crate::v1::DeleteRuleRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::DeleteRuleResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::DeleteRuleResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         fn list_rules(
             &self,
             request: tonic::Request<crate::v1::ListRulesRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<tonic::Response<super::ListRulesResponse>, tonic::Status>,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<super::ListRulesResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Returns whether the node that serves the call would allow a client a permission, and why.
         fn check_permission(
             &self,
             request: tonic::Request<super::CheckPermissionRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::CheckPermissionResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::CheckPermissionResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
     }
     /// Manages users, roles and access rules. Rules are enforced on nodes with `access.enabled`, which
     /// deny everything that no rule allows.
@@ -6072,7 +6035,10 @@ pub mod access_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -6156,28 +6122,22 @@ pub mod access_server {
                         })
                     })
                 }
-                "/kontiki.v1.Access/AlterUserLimits" => server.serve(
-                    req,
-                    decode::<crate::v1::AlterUserLimitsRequest>,
-                    |inner, request| {
+                "/kontiki.v1.Access/AlterUserLimits" => {
+                    server.serve(req, decode::<crate::v1::AlterUserLimitsRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Access>::alter_user_limits(&inner, typed_request(request));
+                            let call = <T as Access>::alter_user_limits(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
-                "/kontiki.v1.Access/SetUserOrigin" => server.serve(
-                    req,
-                    decode::<crate::v1::SetUserOriginRequest>,
-                    |inner, request| {
+                    })
+                }
+                "/kontiki.v1.Access/SetUserOrigin" => {
+                    server.serve(req, decode::<crate::v1::SetUserOriginRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Access>::set_user_origin(&inner, typed_request(request));
+                            let call = <T as Access>::set_user_origin(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
+                    })
+                }
                 "/kontiki.v1.Access/DeleteUser" => {
                     server.serve(req, decode::<crate::v1::DeleteUserRequest>, |inner, request| {
                         Box::pin(async move {
@@ -6194,28 +6154,22 @@ pub mod access_server {
                         })
                     })
                 }
-                "/kontiki.v1.Access/CreateAccessKey" => server.serve(
-                    req,
-                    decode::<crate::v1::CreateAccessKeyRequest>,
-                    |inner, request| {
+                "/kontiki.v1.Access/CreateAccessKey" => {
+                    server.serve(req, decode::<crate::v1::CreateAccessKeyRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Access>::create_access_key(&inner, typed_request(request));
+                            let call = <T as Access>::create_access_key(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
-                "/kontiki.v1.Access/DeleteAccessKey" => server.serve(
-                    req,
-                    decode::<crate::v1::DeleteAccessKeyRequest>,
-                    |inner, request| {
+                    })
+                }
+                "/kontiki.v1.Access/DeleteAccessKey" => {
+                    server.serve(req, decode::<crate::v1::DeleteAccessKeyRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Access>::delete_access_key(&inner, typed_request(request));
+                            let call = <T as Access>::delete_access_key(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
+                    })
+                }
                 "/kontiki.v1.Access/CreateRole" => {
                     server.serve(req, decode::<crate::v1::CreateRoleRequest>, |inner, request| {
                         Box::pin(async move {
@@ -6267,22 +6221,30 @@ pub mod access_server {
                 "/kontiki.v1.Access/CheckPermission" => {
                     server.serve(req, decode::<super::CheckPermissionRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Access>::check_permission(&inner, typed_request(request));
+                            let call = <T as Access>::check_permission(&inner, typed_request(request));
                             erased_response(call.await)
                         })
                     })
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -6444,7 +6406,7 @@ pub mod cluster_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with ClusterServer.
@@ -6452,75 +6414,61 @@ pub mod cluster_server {
         fn describe_cluster(
             &self,
             request: tonic::Request<crate::v1::DescribeClusterRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<super::DescribeClusterResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<super::DescribeClusterResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Returns the queues, groups, subscriptions and transactions that need attention, among those
         /// that the client may describe. The console and the alerts show the same findings.
         fn diagnose(
             &self,
             request: tonic::Request<crate::v1::DiagnoseRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::DiagnoseResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::DiagnoseResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Adds a node, which can then be assigned shards. A node configured with the addresses of cluster
         /// members adds itself when it starts.
         fn add_node(
             &self,
             request: tonic::Request<crate::v1::AddNodeRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::AddNodeResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::AddNodeResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Removes a node, after moving its shards to other nodes. Returns once the removal has started;
         /// DescribeCluster shows the progress. Fails if too few nodes would remain.
         fn remove_node(
             &self,
             request: tonic::Request<crate::v1::RemoveNodeRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::RemoveNodeResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::RemoveNodeResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Cancels the removal of a node. The node keeps the shards that have not moved yet.
         fn keep_node(
             &self,
             request: tonic::Request<crate::v1::KeepNodeRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::KeepNodeResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::KeepNodeResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Moves a shard's replicas to the given nodes. New replicas catch up before old ones are removed.
         fn move_shard(
             &self,
             request: tonic::Request<crate::v1::MoveShardRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::MoveShardResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::MoveShardResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Requests that a shard's leader transfer its leadership to another replica.
         fn transfer_leadership(
             &self,
             request: tonic::Request<crate::v1::TransferLeadershipRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::TransferLeadershipResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::TransferLeadershipResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Adds shards on the nodes with the fewest replicas, and waits until they serve. Existing
         /// partitions stay on their shards until RebalancePartitions moves them. Idempotent. Fails with
         /// INVALID (code 1330) if the cluster has more shards than `total`. After UNKNOWN (code 1332),
@@ -6528,22 +6476,18 @@ pub mod cluster_server {
         fn add_shards(
             &self,
             request: tonic::Request<crate::v1::AddShardsRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::AddShardsResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::AddShardsResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Distributes shards and leaders evenly across the nodes. Returns the moves that it started.
         fn rebalance(
             &self,
             request: tonic::Request<crate::v1::RebalanceRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::RebalanceResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::RebalanceResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Starts moving a partition of a topic, a queue or an event store to another shard. The move runs
         /// in the background; ListPartitionMoves has its progress and outcome. If the partition is already
         /// moving to that shard, returns that move. Fails with CONFLICT (code 245) if it is moving to
@@ -6551,67 +6495,55 @@ pub mod cluster_server {
         fn move_partition(
             &self,
             request: tonic::Request<crate::v1::MovePartitionRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::MovePartitionResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::MovePartitionResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Returns the unfinished partition moves, or the last move of each partition of one topic.
         fn list_partition_moves(
             &self,
             request: tonic::Request<crate::v1::ListPartitionMovesRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::ListPartitionMovesResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::ListPartitionMovesResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Cancels partition moves. A partition that has already switched to its target stays there.
         fn cancel_partition_moves(
             &self,
             request: tonic::Request<crate::v1::CancelPartitionMovesRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::CancelPartitionMovesResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::CancelPartitionMovesResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Starts the moves that distribute the bytes and the number of partitions evenly across the
         /// shards. At most 1,024 moves are unfinished at a time; repeat the call for the others. Requires
         /// feature level 9.
         fn rebalance_partitions(
             &self,
             request: tonic::Request<crate::v1::RebalancePartitionsRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::RebalancePartitionsResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::RebalancePartitionsResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Selects the replica moves that the cluster starts by itself. Running moves continue. Requires
         /// feature level 9.
         fn set_autopilot(
             &self,
             request: tonic::Request<crate::v1::SetAutopilotRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::SetAutopilotResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::SetAutopilotResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Raises the feature level, enabling features that older releases do not support. Every node must
         /// support the level; otherwise the call fails with CONFLICT (code 207) and names a node that does
         /// not. The level cannot be lowered.
         fn raise_feature_level(
             &self,
             request: tonic::Request<crate::v1::RaiseFeatureLevelRequest>,
-        ) -> impl Future<
-            Output = std::result::Result<
-                tonic::Response<crate::v1::RaiseFeatureLevelResponse>,
-                tonic::Status,
-            >,
-        > + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<crate::v1::RaiseFeatureLevelResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
     }
     /// Cluster administration: nodes, shards (Raft groups), replica placement and leadership.
     #[derive(Debug)]
@@ -6635,7 +6567,10 @@ pub mod cluster_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -6695,17 +6630,14 @@ pub mod cluster_server {
                 max_encoding_message_size: self.max_encoding_message_size,
             };
             match req.uri().path() {
-                "/kontiki.v1.Cluster/DescribeCluster" => server.serve(
-                    req,
-                    decode::<crate::v1::DescribeClusterRequest>,
-                    |inner, request| {
+                "/kontiki.v1.Cluster/DescribeCluster" => {
+                    server.serve(req, decode::<crate::v1::DescribeClusterRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Cluster>::describe_cluster(&inner, typed_request(request));
+                            let call = <T as Cluster>::describe_cluster(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
+                    })
+                }
                 "/kontiki.v1.Cluster/Diagnose" => {
                     server.serve(req, decode::<crate::v1::DiagnoseRequest>, |inner, request| {
                         Box::pin(async move {
@@ -6746,17 +6678,14 @@ pub mod cluster_server {
                         })
                     })
                 }
-                "/kontiki.v1.Cluster/TransferLeadership" => server.serve(
-                    req,
-                    decode::<crate::v1::TransferLeadershipRequest>,
-                    |inner, request| {
+                "/kontiki.v1.Cluster/TransferLeadership" => {
+                    server.serve(req, decode::<crate::v1::TransferLeadershipRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Cluster>::transfer_leadership(&inner, typed_request(request));
+                            let call = <T as Cluster>::transfer_leadership(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
+                    })
+                }
                 "/kontiki.v1.Cluster/AddShards" => {
                     server.serve(req, decode::<crate::v1::AddShardsRequest>, |inner, request| {
                         Box::pin(async move {
@@ -6773,86 +6702,73 @@ pub mod cluster_server {
                         })
                     })
                 }
-                "/kontiki.v1.Cluster/MovePartition" => server.serve(
-                    req,
-                    decode::<crate::v1::MovePartitionRequest>,
-                    |inner, request| {
+                "/kontiki.v1.Cluster/MovePartition" => {
+                    server.serve(req, decode::<crate::v1::MovePartitionRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Cluster>::move_partition(&inner, typed_request(request));
-                            erased_response(call.await)
-                        })
-                    },
-                ),
-                "/kontiki.v1.Cluster/ListPartitionMoves" => server.serve(
-                    req,
-                    decode::<crate::v1::ListPartitionMovesRequest>,
-                    |inner, request| {
-                        Box::pin(async move {
-                            let call = <T as Cluster>::list_partition_moves(
-                                &inner,
-                                typed_request(request),
-                            );
-                            erased_response(call.await)
-                        })
-                    },
-                ),
-                "/kontiki.v1.Cluster/CancelPartitionMoves" => server.serve(
-                    req,
-                    decode::<crate::v1::CancelPartitionMovesRequest>,
-                    |inner, request| {
-                        Box::pin(async move {
-                            let call = <T as Cluster>::cancel_partition_moves(
-                                &inner,
-                                typed_request(request),
-                            );
-                            erased_response(call.await)
-                        })
-                    },
-                ),
-                "/kontiki.v1.Cluster/RebalancePartitions" => server.serve(
-                    req,
-                    decode::<crate::v1::RebalancePartitionsRequest>,
-                    |inner, request| {
-                        Box::pin(async move {
-                            let call = <T as Cluster>::rebalance_partitions(
-                                &inner,
-                                typed_request(request),
-                            );
-                            erased_response(call.await)
-                        })
-                    },
-                ),
-                "/kontiki.v1.Cluster/SetAutopilot" => {
-                    server.serve(req, decode::<crate::v1::SetAutopilotRequest>, |inner, request| {
-                        Box::pin(async move {
-                            let call =
-                                <T as Cluster>::set_autopilot(&inner, typed_request(request));
+                            let call = <T as Cluster>::move_partition(&inner, typed_request(request));
                             erased_response(call.await)
                         })
                     })
                 }
-                "/kontiki.v1.Cluster/RaiseFeatureLevel" => server.serve(
-                    req,
-                    decode::<crate::v1::RaiseFeatureLevelRequest>,
-                    |inner, request| {
+                "/kontiki.v1.Cluster/ListPartitionMoves" => {
+                    server.serve(req, decode::<crate::v1::ListPartitionMovesRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Cluster>::raise_feature_level(&inner, typed_request(request));
+                            let call = <T as Cluster>::list_partition_moves(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                    })
+                }
+                "/kontiki.v1.Cluster/CancelPartitionMoves" => {
+                    server.serve(req, decode::<crate::v1::CancelPartitionMovesRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Cluster>::cancel_partition_moves(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
+                }
+                "/kontiki.v1.Cluster/RebalancePartitions" => {
+                    server.serve(req, decode::<crate::v1::RebalancePartitionsRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Cluster>::rebalance_partitions(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
+                }
+                "/kontiki.v1.Cluster/SetAutopilot" => {
+                    server.serve(req, decode::<crate::v1::SetAutopilotRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Cluster>::set_autopilot(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
+                }
+                "/kontiki.v1.Cluster/RaiseFeatureLevel" => {
+                    server.serve(req, decode::<crate::v1::RaiseFeatureLevelRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Cluster>::raise_feature_level(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -6883,10 +6799,10 @@ pub mod backup_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Backs up a whole cluster and restores it into a new one. `kontiki backup` uses this service and
     /// stores backups in a directory or an S3-compatible store. Rows are opaque to clients.
     #[derive(Debug, Clone)]
@@ -6916,13 +6832,14 @@ pub mod backup_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             BackupClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -6963,8 +6880,10 @@ pub mod backup_client {
         pub async fn begin_backup(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::BeginBackupRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::BeginBackupResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::BeginBackupResponse>,
+            tonic::Status,
+        > {
             let request = methods::begin_backup.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -6973,8 +6892,10 @@ pub mod backup_client {
         pub async fn keep_backup(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::KeepBackupRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::KeepBackupResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::KeepBackupResponse>,
+            tonic::Status,
+        > {
             let request = methods::keep_backup.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -6986,21 +6907,31 @@ pub mod backup_client {
             tonic::Response<tonic::codec::Streaming<crate::latest::BackupPart>>,
             tonic::Status,
         > {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Backup/ReadBackup");
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Backup/ReadBackup",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Backup", "ReadBackup"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Backup", "ReadBackup"));
             self.inner.server_streaming(req, path, codec).await
         }
         /// Deletes the point-in-time shard copies that the nodes keep for a backup.
         pub async fn end_backup(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::EndBackupRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::EndBackupResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::EndBackupResponse>,
+            tonic::Status,
+        > {
             let request = methods::end_backup.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -7009,8 +6940,10 @@ pub mod backup_client {
         pub async fn record_backup(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::RecordBackupRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::RecordBackupResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::RecordBackupResponse>,
+            tonic::Status,
+        > {
             let request = methods::record_backup.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -7020,8 +6953,10 @@ pub mod backup_client {
         pub async fn begin_restore(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::BeginRestoreRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::BeginRestoreResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::BeginRestoreResponse>,
+            tonic::Status,
+        > {
             let request = methods::begin_restore.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -7030,8 +6965,10 @@ pub mod backup_client {
         pub async fn restore_part(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::RestorePartRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::RestorePartResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::RestorePartResponse>,
+            tonic::Status,
+        > {
             let request = methods::restore_part.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -7039,8 +6976,10 @@ pub mod backup_client {
         pub async fn finish_restore(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::FinishRestoreRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::FinishRestoreResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::FinishRestoreResponse>,
+            tonic::Status,
+        > {
             let request = methods::finish_restore.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -7052,8 +6991,10 @@ pub mod backup_client {
         pub async fn describe_grace(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::DescribeGraceRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::DescribeGraceResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::DescribeGraceResponse>,
+            tonic::Status,
+        > {
             let request = methods::describe_grace.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -7061,8 +7002,10 @@ pub mod backup_client {
         pub async fn change_grace(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::ChangeGraceRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::ChangeGraceResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::ChangeGraceResponse>,
+            tonic::Status,
+        > {
             let request = methods::change_grace.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -7086,8 +7029,10 @@ pub mod backup_client {
         pub async fn follow_backup(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::FollowBackupRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::BeginRestoreResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::BeginRestoreResponse>,
+            tonic::Status,
+        > {
             let request = methods::follow_backup.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -7095,8 +7040,10 @@ pub mod backup_client {
         pub async fn replace_range(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::ReplaceRangeRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::RestorePartResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::RestorePartResponse>,
+            tonic::Status,
+        > {
             let request = methods::replace_range.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -7104,8 +7051,10 @@ pub mod backup_client {
         pub async fn complete_backup(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::FinishRestoreRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::FinishRestoreResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::FinishRestoreResponse>,
+            tonic::Status,
+        > {
             let request = methods::complete_backup.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -7114,8 +7063,10 @@ pub mod backup_client {
         pub async fn switch_primary(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::SwitchPrimaryRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::SwitchPrimaryResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::SwitchPrimaryResponse>,
+            tonic::Status,
+        > {
             let request = methods::switch_primary.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -7124,62 +7075,34 @@ pub mod backup_client {
     #[allow(non_upper_case_globals)]
     pub mod methods {
         use crate::unary::Method;
-        pub const begin_backup: Method<
-            crate::latest::BeginBackupRequest,
-            crate::latest::BeginBackupResponse,
-        > = Method::new("/kontiki.v1.Backup/BeginBackup");
-        pub const keep_backup: Method<
-            crate::latest::KeepBackupRequest,
-            crate::latest::KeepBackupResponse,
-        > = Method::new("/kontiki.v1.Backup/KeepBackup");
-        pub const end_backup: Method<
-            crate::latest::EndBackupRequest,
-            crate::latest::EndBackupResponse,
-        > = Method::new("/kontiki.v1.Backup/EndBackup");
-        pub const record_backup: Method<
-            crate::latest::RecordBackupRequest,
-            crate::latest::RecordBackupResponse,
-        > = Method::new("/kontiki.v1.Backup/RecordBackup");
-        pub const begin_restore: Method<
-            crate::latest::BeginRestoreRequest,
-            crate::latest::BeginRestoreResponse,
-        > = Method::new("/kontiki.v1.Backup/BeginRestore");
-        pub const restore_part: Method<
-            crate::latest::RestorePartRequest,
-            crate::latest::RestorePartResponse,
-        > = Method::new("/kontiki.v1.Backup/RestorePart");
-        pub const finish_restore: Method<
-            crate::latest::FinishRestoreRequest,
-            crate::latest::FinishRestoreResponse,
-        > = Method::new("/kontiki.v1.Backup/FinishRestore");
-        pub const describe_grace: Method<
-            crate::latest::DescribeGraceRequest,
-            crate::latest::DescribeGraceResponse,
-        > = Method::new("/kontiki.v1.Backup/DescribeGrace");
-        pub const change_grace: Method<
-            crate::latest::ChangeGraceRequest,
-            crate::latest::ChangeGraceResponse,
-        > = Method::new("/kontiki.v1.Backup/ChangeGrace");
-        pub const describe_standby: Method<
-            crate::latest::DescribeStandbyRequest,
-            crate::latest::DescribeStandbyResponse,
-        > = Method::new("/kontiki.v1.Backup/DescribeStandby");
-        pub const follow_backup: Method<
-            crate::latest::FollowBackupRequest,
-            crate::latest::BeginRestoreResponse,
-        > = Method::new("/kontiki.v1.Backup/FollowBackup");
-        pub const replace_range: Method<
-            crate::latest::ReplaceRangeRequest,
-            crate::latest::RestorePartResponse,
-        > = Method::new("/kontiki.v1.Backup/ReplaceRange");
-        pub const complete_backup: Method<
-            crate::latest::FinishRestoreRequest,
-            crate::latest::FinishRestoreResponse,
-        > = Method::new("/kontiki.v1.Backup/CompleteBackup");
-        pub const switch_primary: Method<
-            crate::latest::SwitchPrimaryRequest,
-            crate::latest::SwitchPrimaryResponse,
-        > = Method::new("/kontiki.v1.Backup/SwitchPrimary");
+        pub const begin_backup: Method<crate::latest::BeginBackupRequest, crate::latest::BeginBackupResponse> =
+            Method::new("/kontiki.v1.Backup/BeginBackup");
+        pub const keep_backup: Method<crate::latest::KeepBackupRequest, crate::latest::KeepBackupResponse> =
+            Method::new("/kontiki.v1.Backup/KeepBackup");
+        pub const end_backup: Method<crate::latest::EndBackupRequest, crate::latest::EndBackupResponse> =
+            Method::new("/kontiki.v1.Backup/EndBackup");
+        pub const record_backup: Method<crate::latest::RecordBackupRequest, crate::latest::RecordBackupResponse> =
+            Method::new("/kontiki.v1.Backup/RecordBackup");
+        pub const begin_restore: Method<crate::latest::BeginRestoreRequest, crate::latest::BeginRestoreResponse> =
+            Method::new("/kontiki.v1.Backup/BeginRestore");
+        pub const restore_part: Method<crate::latest::RestorePartRequest, crate::latest::RestorePartResponse> =
+            Method::new("/kontiki.v1.Backup/RestorePart");
+        pub const finish_restore: Method<crate::latest::FinishRestoreRequest, crate::latest::FinishRestoreResponse> =
+            Method::new("/kontiki.v1.Backup/FinishRestore");
+        pub const describe_grace: Method<crate::latest::DescribeGraceRequest, crate::latest::DescribeGraceResponse> =
+            Method::new("/kontiki.v1.Backup/DescribeGrace");
+        pub const change_grace: Method<crate::latest::ChangeGraceRequest, crate::latest::ChangeGraceResponse> =
+            Method::new("/kontiki.v1.Backup/ChangeGrace");
+        pub const describe_standby: Method<crate::latest::DescribeStandbyRequest, crate::latest::DescribeStandbyResponse> =
+            Method::new("/kontiki.v1.Backup/DescribeStandby");
+        pub const follow_backup: Method<crate::latest::FollowBackupRequest, crate::latest::BeginRestoreResponse> =
+            Method::new("/kontiki.v1.Backup/FollowBackup");
+        pub const replace_range: Method<crate::latest::ReplaceRangeRequest, crate::latest::RestorePartResponse> =
+            Method::new("/kontiki.v1.Backup/ReplaceRange");
+        pub const complete_backup: Method<crate::latest::FinishRestoreRequest, crate::latest::FinishRestoreResponse> =
+            Method::new("/kontiki.v1.Backup/CompleteBackup");
+        pub const switch_primary: Method<crate::latest::SwitchPrimaryRequest, crate::latest::SwitchPrimaryResponse> =
+            Method::new("/kontiki.v1.Backup/SwitchPrimary");
     }
 }
 /// Generated client implementations.
@@ -7190,10 +7113,10 @@ pub mod definitions_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Serves `kontiki export` and `kontiki apply`. Every call requires the role `administrator`.
     ///
     /// A definition describes one topic, queue, binding or other object. It is a JSON object with one
@@ -7226,13 +7149,14 @@ pub mod definitions_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             DefinitionsClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -7306,18 +7230,12 @@ pub mod definitions_client {
     #[allow(non_upper_case_globals)]
     pub mod methods {
         use crate::unary::Method;
-        pub const export_definitions: Method<
-            crate::latest::ExportDefinitionsRequest,
-            crate::latest::ExportDefinitionsResponse,
-        > = Method::new("/kontiki.v1.Definitions/ExportDefinitions");
-        pub const plan_definitions: Method<
-            crate::latest::PlanDefinitionsRequest,
-            crate::latest::PlanDefinitionsResponse,
-        > = Method::new("/kontiki.v1.Definitions/PlanDefinitions");
-        pub const apply_definition: Method<
-            crate::latest::ApplyDefinitionRequest,
-            crate::latest::ApplyDefinitionResponse,
-        > = Method::new("/kontiki.v1.Definitions/ApplyDefinition");
+        pub const export_definitions: Method<crate::latest::ExportDefinitionsRequest, crate::latest::ExportDefinitionsResponse> =
+            Method::new("/kontiki.v1.Definitions/ExportDefinitions");
+        pub const plan_definitions: Method<crate::latest::PlanDefinitionsRequest, crate::latest::PlanDefinitionsResponse> =
+            Method::new("/kontiki.v1.Definitions/PlanDefinitions");
+        pub const apply_definition: Method<crate::latest::ApplyDefinitionRequest, crate::latest::ApplyDefinitionResponse> =
+            Method::new("/kontiki.v1.Definitions/ApplyDefinition");
     }
 }
 /// Generated client implementations.
@@ -7328,10 +7246,10 @@ pub mod log_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Produces and fetches records, and looks up offsets.
     ///
     /// A topic has partitions 0..n-1. A partition is an ordered log of records with consecutive offsets,
@@ -7376,18 +7294,22 @@ pub mod log_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> LogClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> LogClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             LogClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -7427,8 +7349,10 @@ pub mod log_client {
         pub async fn metadata(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::MetadataRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::MetadataResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::MetadataResponse>,
+            tonic::Status,
+        > {
             let request = methods::metadata.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -7437,8 +7361,10 @@ pub mod log_client {
         pub async fn produce(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::ProduceRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::ProduceResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::ProduceResponse>,
+            tonic::Status,
+        > {
             let request = methods::produce.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -7449,18 +7375,28 @@ pub mod log_client {
         /// `ProducerSequence`.
         pub async fn produce_stream(
             &mut self,
-            request: impl tonic::IntoStreamingRequest<Message = crate::latest::ProduceRequest>,
+            request: impl tonic::IntoStreamingRequest<
+                Message = crate::latest::ProduceRequest,
+            >,
         ) -> std::result::Result<
             tonic::Response<tonic::codec::Streaming<crate::latest::ProduceResponse>>,
             tonic::Status,
         > {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Log/ProduceStream");
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Log/ProduceStream",
+            );
             let mut req = request.into_streaming_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Log", "ProduceStream"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Log", "ProduceStream"));
             self.inner.streaming(req, path, codec).await
         }
         /// Reads records from one or more partitions, waiting up to `max_wait_ms` for `min_bytes`.
@@ -7475,8 +7411,10 @@ pub mod log_client {
         pub async fn fetch(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::FetchRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::FetchResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::FetchResponse>,
+            tonic::Status,
+        > {
             let request = methods::fetch.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -7487,26 +7425,38 @@ pub mod log_client {
         /// used.
         pub async fn fetch_stream(
             &mut self,
-            request: impl tonic::IntoStreamingRequest<Message = crate::latest::FetchStreamRequest>,
+            request: impl tonic::IntoStreamingRequest<
+                Message = crate::latest::FetchStreamRequest,
+            >,
         ) -> std::result::Result<
             tonic::Response<tonic::codec::Streaming<crate::latest::FetchStreamResponse>>,
             tonic::Status,
         > {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Log/FetchStream");
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Log/FetchStream",
+            );
             let mut req = request.into_streaming_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Log", "FetchStream"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Log", "FetchStream"));
             self.inner.streaming(req, path, codec).await
         }
         /// Finds offsets: the earliest, the latest (the high watermark), or by timestamp.
         pub async fn list_offsets(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::ListOffsetsRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::ListOffsetsResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::ListOffsetsResponse>,
+            tonic::Status,
+        > {
             let request = methods::list_offsets.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -7515,8 +7465,10 @@ pub mod log_client {
         pub async fn init_producer(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::InitProducerRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::InitProducerResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::InitProducerResponse>,
+            tonic::Status,
+        > {
             let request = methods::init_producer.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -7524,8 +7476,10 @@ pub mod log_client {
         pub async fn delete_records(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::DeleteRecordsRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::DeleteRecordsResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::DeleteRecordsResponse>,
+            tonic::Status,
+        > {
             let request = methods::delete_records.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -7535,8 +7489,10 @@ pub mod log_client {
         pub async fn skip_damaged(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::SkipDamagedRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::SkipDamagedResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::SkipDamagedResponse>,
+            tonic::Status,
+        > {
             let request = methods::skip_damaged.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -7545,30 +7501,20 @@ pub mod log_client {
     #[allow(non_upper_case_globals)]
     pub mod methods {
         use crate::unary::Method;
-        pub const metadata: Method<
-            crate::latest::MetadataRequest,
-            crate::latest::MetadataResponse,
-        > = Method::new("/kontiki.v1.Log/Metadata");
+        pub const metadata: Method<crate::latest::MetadataRequest, crate::latest::MetadataResponse> =
+            Method::new("/kontiki.v1.Log/Metadata");
         pub const produce: Method<crate::latest::ProduceRequest, crate::latest::ProduceResponse> =
             Method::new("/kontiki.v1.Log/Produce");
         pub const fetch: Method<crate::latest::FetchRequest, crate::latest::FetchResponse> =
             Method::new("/kontiki.v1.Log/Fetch");
-        pub const list_offsets: Method<
-            crate::latest::ListOffsetsRequest,
-            crate::latest::ListOffsetsResponse,
-        > = Method::new("/kontiki.v1.Log/ListOffsets");
-        pub const init_producer: Method<
-            crate::latest::InitProducerRequest,
-            crate::latest::InitProducerResponse,
-        > = Method::new("/kontiki.v1.Log/InitProducer");
-        pub const delete_records: Method<
-            crate::latest::DeleteRecordsRequest,
-            crate::latest::DeleteRecordsResponse,
-        > = Method::new("/kontiki.v1.Log/DeleteRecords");
-        pub const skip_damaged: Method<
-            crate::latest::SkipDamagedRequest,
-            crate::latest::SkipDamagedResponse,
-        > = Method::new("/kontiki.v1.Log/SkipDamaged");
+        pub const list_offsets: Method<crate::latest::ListOffsetsRequest, crate::latest::ListOffsetsResponse> =
+            Method::new("/kontiki.v1.Log/ListOffsets");
+        pub const init_producer: Method<crate::latest::InitProducerRequest, crate::latest::InitProducerResponse> =
+            Method::new("/kontiki.v1.Log/InitProducer");
+        pub const delete_records: Method<crate::latest::DeleteRecordsRequest, crate::latest::DeleteRecordsResponse> =
+            Method::new("/kontiki.v1.Log/DeleteRecords");
+        pub const skip_damaged: Method<crate::latest::SkipDamagedRequest, crate::latest::SkipDamagedResponse> =
+            Method::new("/kontiki.v1.Log/SkipDamaged");
     }
 }
 /// Generated client implementations.
@@ -7579,10 +7525,10 @@ pub mod pub_sub_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Subscriptions deliver the records of all topics whose names match a pattern, with an optional
     /// content filter. The filter is evaluated on the node that stores the records, so non-matching
     /// records are not transferred. Every subscription receives every matching record; use a queue to
@@ -7617,13 +7563,14 @@ pub mod pub_sub_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             PubSubClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -7661,18 +7608,28 @@ pub mod pub_sub_client {
         /// Opens a subscription. The first responses carry its start position in each partition.
         pub async fn subscribe(
             &mut self,
-            request: impl tonic::IntoStreamingRequest<Message = crate::latest::SubscribeRequest>,
+            request: impl tonic::IntoStreamingRequest<
+                Message = crate::latest::SubscribeRequest,
+            >,
         ) -> std::result::Result<
             tonic::Response<tonic::codec::Streaming<crate::latest::SubscribeResponse>>,
             tonic::Status,
         > {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/kontiki.v1.PubSub/Subscribe");
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.PubSub/Subscribe",
+            );
             let mut req = request.into_streaming_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.PubSub", "Subscribe"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.PubSub", "Subscribe"));
             self.inner.streaming(req, path, codec).await
         }
         /// Creates a durable subscription. It receives all records written to matching topics after the
@@ -7715,18 +7672,12 @@ pub mod pub_sub_client {
     #[allow(non_upper_case_globals)]
     pub mod methods {
         use crate::unary::Method;
-        pub const create_subscription: Method<
-            crate::latest::CreateSubscriptionRequest,
-            crate::latest::CreateSubscriptionResponse,
-        > = Method::new("/kontiki.v1.PubSub/CreateSubscription");
-        pub const delete_subscription: Method<
-            crate::latest::DeleteSubscriptionRequest,
-            crate::latest::DeleteSubscriptionResponse,
-        > = Method::new("/kontiki.v1.PubSub/DeleteSubscription");
-        pub const list_subscriptions: Method<
-            crate::latest::ListSubscriptionsRequest,
-            crate::latest::ListSubscriptionsResponse,
-        > = Method::new("/kontiki.v1.PubSub/ListSubscriptions");
+        pub const create_subscription: Method<crate::latest::CreateSubscriptionRequest, crate::latest::CreateSubscriptionResponse> =
+            Method::new("/kontiki.v1.PubSub/CreateSubscription");
+        pub const delete_subscription: Method<crate::latest::DeleteSubscriptionRequest, crate::latest::DeleteSubscriptionResponse> =
+            Method::new("/kontiki.v1.PubSub/DeleteSubscription");
+        pub const list_subscriptions: Method<crate::latest::ListSubscriptionsRequest, crate::latest::ListSubscriptionsResponse> =
+            Method::new("/kontiki.v1.PubSub/ListSubscriptions");
     }
 }
 /// Generated client implementations.
@@ -7737,10 +7688,10 @@ pub mod queue_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Queues deliver each message to one consumer at a time, until it is settled.
     ///
     /// A received message is leased: no other consumer receives it until the lease expires. The consumer
@@ -7774,13 +7725,14 @@ pub mod queue_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             QueueClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -7819,8 +7771,10 @@ pub mod queue_client {
         pub async fn create_queue(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::CreateQueueRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::CreateQueueResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::CreateQueueResponse>,
+            tonic::Status,
+        > {
             let request = methods::create_queue.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -7828,8 +7782,10 @@ pub mod queue_client {
         pub async fn alter_queue(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::AlterQueueRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::AlterQueueResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::AlterQueueResponse>,
+            tonic::Status,
+        > {
             let request = methods::alter_queue.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -7837,8 +7793,10 @@ pub mod queue_client {
         pub async fn describe_queue(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::DescribeQueueRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::DescribeQueueResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::DescribeQueueResponse>,
+            tonic::Status,
+        > {
             let request = methods::describe_queue.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -7846,8 +7804,10 @@ pub mod queue_client {
         pub async fn list_queues(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::ListQueuesRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::ListQueuesResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::ListQueuesResponse>,
+            tonic::Status,
+        > {
             let request = methods::list_queues.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -7855,8 +7815,10 @@ pub mod queue_client {
         pub async fn delete_queue(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::DeleteQueueRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::DeleteQueueResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::DeleteQueueResponse>,
+            tonic::Status,
+        > {
             let request = methods::delete_queue.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -7866,8 +7828,10 @@ pub mod queue_client {
         pub async fn purge_queue(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::PurgeQueueRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::PurgeQueueResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::PurgeQueueResponse>,
+            tonic::Status,
+        > {
             let request = methods::purge_queue.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -7882,9 +7846,14 @@ pub mod queue_client {
             tonic::Response<tonic::codec::Streaming<crate::latest::RedriveProgress>>,
             tonic::Status,
         > {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = crate::codec::Codec::default();
             let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Queue/Redrive");
             let mut req = request.into_request();
@@ -7896,8 +7865,10 @@ pub mod queue_client {
         pub async fn start_redrive(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::RedriveRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::StartRedriveResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::StartRedriveResponse>,
+            tonic::Status,
+        > {
             let request = methods::start_redrive.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -7905,8 +7876,10 @@ pub mod queue_client {
         pub async fn list_redrives(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::ListRedrivesRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::ListRedrivesResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::ListRedrivesResponse>,
+            tonic::Status,
+        > {
             let request = methods::list_redrives.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -7927,8 +7900,10 @@ pub mod queue_client {
         pub async fn cancel_redrive(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::CancelRedriveRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::CancelRedriveResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::CancelRedriveResponse>,
+            tonic::Status,
+        > {
             let request = methods::cancel_redrive.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -7937,8 +7912,10 @@ pub mod queue_client {
         pub async fn send(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::SendRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::SendResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::SendResponse>,
+            tonic::Status,
+        > {
             let request = methods::send.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -7948,18 +7925,28 @@ pub mod queue_client {
         /// `grpc.stream_unanswered_messages_max` messages are in flight.
         pub async fn send_stream(
             &mut self,
-            request: impl tonic::IntoStreamingRequest<Message = crate::latest::SendRequest>,
+            request: impl tonic::IntoStreamingRequest<
+                Message = crate::latest::SendRequest,
+            >,
         ) -> std::result::Result<
             tonic::Response<tonic::codec::Streaming<crate::latest::SendStreamResponse>>,
             tonic::Status,
         > {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Queue/SendStream");
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Queue/SendStream",
+            );
             let mut req = request.into_streaming_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Queue", "SendStream"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Queue", "SendStream"));
             self.inner.streaming(req, path, codec).await
         }
         /// Receives messages, waiting up to `wait_ms` for the first one. A failed call leases nothing,
@@ -7970,8 +7957,10 @@ pub mod queue_client {
         pub async fn receive(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::ReceiveRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::ReceiveResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::ReceiveResponse>,
+            tonic::Status,
+        > {
             let request = methods::receive.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -7981,8 +7970,10 @@ pub mod queue_client {
         pub async fn receive_attempt(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::ReceiveAttemptRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::ReceiveResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::ReceiveResponse>,
+            tonic::Status,
+        > {
             let request = methods::receive_attempt.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -7993,18 +7984,30 @@ pub mod queue_client {
         /// which suits long jobs better.
         pub async fn streaming_receive(
             &mut self,
-            request: impl tonic::IntoStreamingRequest<Message = crate::latest::StreamingReceiveRequest>,
+            request: impl tonic::IntoStreamingRequest<
+                Message = crate::latest::StreamingReceiveRequest,
+            >,
         ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<crate::latest::StreamingReceiveResponse>>,
+            tonic::Response<
+                tonic::codec::Streaming<crate::latest::StreamingReceiveResponse>,
+            >,
             tonic::Status,
         > {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Queue/StreamingReceive");
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Queue/StreamingReceive",
+            );
             let mut req = request.into_streaming_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Queue", "StreamingReceive"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Queue", "StreamingReceive"));
             self.inner.streaming(req, path, codec).await
         }
         /// The next four calls each apply to at most 1,000 leased messages of one queue. Messages succeed
@@ -8014,8 +8017,10 @@ pub mod queue_client {
         pub async fn acknowledge(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::AcknowledgeRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::SettleResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::SettleResponse>,
+            tonic::Status,
+        > {
             let request = methods::acknowledge.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -8023,8 +8028,10 @@ pub mod queue_client {
         pub async fn release(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::ReleaseRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::SettleResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::SettleResponse>,
+            tonic::Status,
+        > {
             let request = methods::release.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -8032,8 +8039,10 @@ pub mod queue_client {
         pub async fn reject(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::RejectRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::SettleResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::SettleResponse>,
+            tonic::Status,
+        > {
             let request = methods::reject.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -8041,8 +8050,10 @@ pub mod queue_client {
         pub async fn extend(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::ExtendRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::SettleResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::SettleResponse>,
+            tonic::Status,
+        > {
             let request = methods::extend.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -8050,8 +8061,10 @@ pub mod queue_client {
         pub async fn peek(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::PeekRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::PeekResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::PeekResponse>,
+            tonic::Status,
+        > {
             let request = methods::peek.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -8060,58 +8073,34 @@ pub mod queue_client {
     #[allow(non_upper_case_globals)]
     pub mod methods {
         use crate::unary::Method;
-        pub const create_queue: Method<
-            crate::latest::CreateQueueRequest,
-            crate::latest::CreateQueueResponse,
-        > = Method::new("/kontiki.v1.Queue/CreateQueue");
-        pub const alter_queue: Method<
-            crate::latest::AlterQueueRequest,
-            crate::latest::AlterQueueResponse,
-        > = Method::new("/kontiki.v1.Queue/AlterQueue");
-        pub const describe_queue: Method<
-            crate::latest::DescribeQueueRequest,
-            crate::latest::DescribeQueueResponse,
-        > = Method::new("/kontiki.v1.Queue/DescribeQueue");
-        pub const list_queues: Method<
-            crate::latest::ListQueuesRequest,
-            crate::latest::ListQueuesResponse,
-        > = Method::new("/kontiki.v1.Queue/ListQueues");
-        pub const delete_queue: Method<
-            crate::latest::DeleteQueueRequest,
-            crate::latest::DeleteQueueResponse,
-        > = Method::new("/kontiki.v1.Queue/DeleteQueue");
-        pub const purge_queue: Method<
-            crate::latest::PurgeQueueRequest,
-            crate::latest::PurgeQueueResponse,
-        > = Method::new("/kontiki.v1.Queue/PurgeQueue");
-        pub const start_redrive: Method<
-            crate::latest::RedriveRequest,
-            crate::latest::StartRedriveResponse,
-        > = Method::new("/kontiki.v1.Queue/StartRedrive");
-        pub const list_redrives: Method<
-            crate::latest::ListRedrivesRequest,
-            crate::latest::ListRedrivesResponse,
-        > = Method::new("/kontiki.v1.Queue/ListRedrives");
-        pub const describe_redrive: Method<
-            crate::latest::DescribeRedriveRequest,
-            crate::latest::DescribeRedriveResponse,
-        > = Method::new("/kontiki.v1.Queue/DescribeRedrive");
-        pub const cancel_redrive: Method<
-            crate::latest::CancelRedriveRequest,
-            crate::latest::CancelRedriveResponse,
-        > = Method::new("/kontiki.v1.Queue/CancelRedrive");
+        pub const create_queue: Method<crate::latest::CreateQueueRequest, crate::latest::CreateQueueResponse> =
+            Method::new("/kontiki.v1.Queue/CreateQueue");
+        pub const alter_queue: Method<crate::latest::AlterQueueRequest, crate::latest::AlterQueueResponse> =
+            Method::new("/kontiki.v1.Queue/AlterQueue");
+        pub const describe_queue: Method<crate::latest::DescribeQueueRequest, crate::latest::DescribeQueueResponse> =
+            Method::new("/kontiki.v1.Queue/DescribeQueue");
+        pub const list_queues: Method<crate::latest::ListQueuesRequest, crate::latest::ListQueuesResponse> =
+            Method::new("/kontiki.v1.Queue/ListQueues");
+        pub const delete_queue: Method<crate::latest::DeleteQueueRequest, crate::latest::DeleteQueueResponse> =
+            Method::new("/kontiki.v1.Queue/DeleteQueue");
+        pub const purge_queue: Method<crate::latest::PurgeQueueRequest, crate::latest::PurgeQueueResponse> =
+            Method::new("/kontiki.v1.Queue/PurgeQueue");
+        pub const start_redrive: Method<crate::latest::RedriveRequest, crate::latest::StartRedriveResponse> =
+            Method::new("/kontiki.v1.Queue/StartRedrive");
+        pub const list_redrives: Method<crate::latest::ListRedrivesRequest, crate::latest::ListRedrivesResponse> =
+            Method::new("/kontiki.v1.Queue/ListRedrives");
+        pub const describe_redrive: Method<crate::latest::DescribeRedriveRequest, crate::latest::DescribeRedriveResponse> =
+            Method::new("/kontiki.v1.Queue/DescribeRedrive");
+        pub const cancel_redrive: Method<crate::latest::CancelRedriveRequest, crate::latest::CancelRedriveResponse> =
+            Method::new("/kontiki.v1.Queue/CancelRedrive");
         pub const send: Method<crate::latest::SendRequest, crate::latest::SendResponse> =
             Method::new("/kontiki.v1.Queue/Send");
         pub const receive: Method<crate::latest::ReceiveRequest, crate::latest::ReceiveResponse> =
             Method::new("/kontiki.v1.Queue/Receive");
-        pub const receive_attempt: Method<
-            crate::latest::ReceiveAttemptRequest,
-            crate::latest::ReceiveResponse,
-        > = Method::new("/kontiki.v1.Queue/ReceiveAttempt");
-        pub const acknowledge: Method<
-            crate::latest::AcknowledgeRequest,
-            crate::latest::SettleResponse,
-        > = Method::new("/kontiki.v1.Queue/Acknowledge");
+        pub const receive_attempt: Method<crate::latest::ReceiveAttemptRequest, crate::latest::ReceiveResponse> =
+            Method::new("/kontiki.v1.Queue/ReceiveAttempt");
+        pub const acknowledge: Method<crate::latest::AcknowledgeRequest, crate::latest::SettleResponse> =
+            Method::new("/kontiki.v1.Queue/Acknowledge");
         pub const release: Method<crate::latest::ReleaseRequest, crate::latest::SettleResponse> =
             Method::new("/kontiki.v1.Queue/Release");
         pub const reject: Method<crate::latest::RejectRequest, crate::latest::SettleResponse> =
@@ -8130,10 +8119,10 @@ pub mod feeds_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// A feed is a durable subscription whose consumer is the cluster: it copies each matching record to
     /// a queue exactly once, for competing consumers on any protocol. It pauses while the queue is full,
     /// and in each topic that its owner may not read. The owner is at first the user who creates it.
@@ -8170,13 +8159,14 @@ pub mod feeds_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             FeedsClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -8215,8 +8205,10 @@ pub mod feeds_client {
         pub async fn create_feed(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::CreateFeedRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::CreateFeedResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::CreateFeedResponse>,
+            tonic::Status,
+        > {
             let request = methods::create_feed.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -8224,8 +8216,10 @@ pub mod feeds_client {
         pub async fn describe_feed(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::DescribeFeedRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::DescribeFeedResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::DescribeFeedResponse>,
+            tonic::Status,
+        > {
             let request = methods::describe_feed.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -8247,8 +8241,10 @@ pub mod feeds_client {
         pub async fn set_feed_owner(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::SetFeedOwnerRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::SetFeedOwnerResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::SetFeedOwnerResponse>,
+            tonic::Status,
+        > {
             let request = methods::set_feed_owner.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -8257,22 +8253,14 @@ pub mod feeds_client {
     #[allow(non_upper_case_globals)]
     pub mod methods {
         use crate::unary::Method;
-        pub const create_feed: Method<
-            crate::latest::CreateFeedRequest,
-            crate::latest::CreateFeedResponse,
-        > = Method::new("/kontiki.v1.Feeds/CreateFeed");
-        pub const describe_feed: Method<
-            crate::latest::DescribeFeedRequest,
-            crate::latest::DescribeFeedResponse,
-        > = Method::new("/kontiki.v1.Feeds/DescribeFeed");
-        pub const skip_feed_record: Method<
-            crate::latest::SkipFeedRecordRequest,
-            crate::latest::SkipFeedRecordResponse,
-        > = Method::new("/kontiki.v1.Feeds/SkipFeedRecord");
-        pub const set_feed_owner: Method<
-            crate::latest::SetFeedOwnerRequest,
-            crate::latest::SetFeedOwnerResponse,
-        > = Method::new("/kontiki.v1.Feeds/SetFeedOwner");
+        pub const create_feed: Method<crate::latest::CreateFeedRequest, crate::latest::CreateFeedResponse> =
+            Method::new("/kontiki.v1.Feeds/CreateFeed");
+        pub const describe_feed: Method<crate::latest::DescribeFeedRequest, crate::latest::DescribeFeedResponse> =
+            Method::new("/kontiki.v1.Feeds/DescribeFeed");
+        pub const skip_feed_record: Method<crate::latest::SkipFeedRecordRequest, crate::latest::SkipFeedRecordResponse> =
+            Method::new("/kontiki.v1.Feeds/SkipFeedRecord");
+        pub const set_feed_owner: Method<crate::latest::SetFeedOwnerRequest, crate::latest::SetFeedOwnerResponse> =
+            Method::new("/kontiki.v1.Feeds/SetFeedOwner");
     }
 }
 /// Generated client implementations.
@@ -8283,10 +8271,10 @@ pub mod groups_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Consumer groups. The members of a group share the partitions of topics, so that each partition is
     /// read by one member, and commit their offsets to the group. This service handles assignment and
     /// offsets; records are read with Log.Fetch or Log.FetchStream. Any node can handle any call.
@@ -8320,13 +8308,14 @@ pub mod groups_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             GroupsClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -8370,14 +8359,21 @@ pub mod groups_client {
         /// has lost all its partitions and must rejoin with epoch 0.
         pub async fn join(
             &mut self,
-            request: impl tonic::IntoStreamingRequest<Message = crate::latest::JoinGroupRequest>,
+            request: impl tonic::IntoStreamingRequest<
+                Message = crate::latest::JoinGroupRequest,
+            >,
         ) -> std::result::Result<
             tonic::Response<tonic::codec::Streaming<crate::latest::JoinGroupResponse>>,
             tonic::Status,
         > {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = crate::codec::Codec::default();
             let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Groups/Join");
             let mut req = request.into_streaming_request();
@@ -8388,8 +8384,10 @@ pub mod groups_client {
         pub async fn reset_offsets(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::ResetOffsetsRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::ResetOffsetsResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::ResetOffsetsResponse>,
+            tonic::Status,
+        > {
             let request = methods::reset_offsets.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -8397,8 +8395,10 @@ pub mod groups_client {
         pub async fn describe_group(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::DescribeGroupRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::DescribeGroupResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::DescribeGroupResponse>,
+            tonic::Status,
+        > {
             let request = methods::describe_group.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -8406,8 +8406,10 @@ pub mod groups_client {
         pub async fn list_groups(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::ListGroupsRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::ListGroupsResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::ListGroupsResponse>,
+            tonic::Status,
+        > {
             let request = methods::list_groups.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -8415,8 +8417,10 @@ pub mod groups_client {
         pub async fn delete_group(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::DeleteGroupRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::DeleteGroupResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::DeleteGroupResponse>,
+            tonic::Status,
+        > {
             let request = methods::delete_group.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -8425,22 +8429,14 @@ pub mod groups_client {
     #[allow(non_upper_case_globals)]
     pub mod methods {
         use crate::unary::Method;
-        pub const reset_offsets: Method<
-            crate::latest::ResetOffsetsRequest,
-            crate::latest::ResetOffsetsResponse,
-        > = Method::new("/kontiki.v1.Groups/ResetOffsets");
-        pub const describe_group: Method<
-            crate::latest::DescribeGroupRequest,
-            crate::latest::DescribeGroupResponse,
-        > = Method::new("/kontiki.v1.Groups/DescribeGroup");
-        pub const list_groups: Method<
-            crate::latest::ListGroupsRequest,
-            crate::latest::ListGroupsResponse,
-        > = Method::new("/kontiki.v1.Groups/ListGroups");
-        pub const delete_group: Method<
-            crate::latest::DeleteGroupRequest,
-            crate::latest::DeleteGroupResponse,
-        > = Method::new("/kontiki.v1.Groups/DeleteGroup");
+        pub const reset_offsets: Method<crate::latest::ResetOffsetsRequest, crate::latest::ResetOffsetsResponse> =
+            Method::new("/kontiki.v1.Groups/ResetOffsets");
+        pub const describe_group: Method<crate::latest::DescribeGroupRequest, crate::latest::DescribeGroupResponse> =
+            Method::new("/kontiki.v1.Groups/DescribeGroup");
+        pub const list_groups: Method<crate::latest::ListGroupsRequest, crate::latest::ListGroupsResponse> =
+            Method::new("/kontiki.v1.Groups/ListGroups");
+        pub const delete_group: Method<crate::latest::DeleteGroupRequest, crate::latest::DeleteGroupResponse> =
+            Method::new("/kontiki.v1.Groups/DeleteGroup");
     }
 }
 /// Generated client implementations.
@@ -8451,10 +8447,10 @@ pub mod mirrors_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// A mirror is a topic that has the records of a Kafka topic at the same offsets. `kontiki link` uses
     /// this service. Until its promotion, a mirror refuses all other writes (code 115), and deletes
     /// records only when its source does. Any node can handle any call. Requires feature level 9.
@@ -8485,13 +8481,14 @@ pub mod mirrors_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             MirrorsClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -8531,8 +8528,10 @@ pub mod mirrors_client {
         pub async fn sync_mirror(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::SyncMirrorRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::SyncMirrorResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::SyncMirrorResponse>,
+            tonic::Status,
+        > {
             let request = methods::sync_mirror.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -8540,8 +8539,10 @@ pub mod mirrors_client {
         pub async fn list_mirrors(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::ListMirrorsRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::ListMirrorsResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::ListMirrorsResponse>,
+            tonic::Status,
+        > {
             let request = methods::list_mirrors.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -8549,8 +8550,10 @@ pub mod mirrors_client {
         pub async fn append_mirror(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::AppendMirrorRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::AppendMirrorResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::AppendMirrorResponse>,
+            tonic::Status,
+        > {
             let request = methods::append_mirror.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -8559,8 +8562,10 @@ pub mod mirrors_client {
         pub async fn copy_offsets(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::CopyOffsetsRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::CopyOffsetsResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::CopyOffsetsResponse>,
+            tonic::Status,
+        > {
             let request = methods::copy_offsets.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -8568,8 +8573,10 @@ pub mod mirrors_client {
         pub async fn promote_mirror(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::PromoteMirrorRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::PromoteMirrorResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::PromoteMirrorResponse>,
+            tonic::Status,
+        > {
             let request = methods::promote_mirror.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -8578,26 +8585,16 @@ pub mod mirrors_client {
     #[allow(non_upper_case_globals)]
     pub mod methods {
         use crate::unary::Method;
-        pub const sync_mirror: Method<
-            crate::latest::SyncMirrorRequest,
-            crate::latest::SyncMirrorResponse,
-        > = Method::new("/kontiki.v1.Mirrors/SyncMirror");
-        pub const list_mirrors: Method<
-            crate::latest::ListMirrorsRequest,
-            crate::latest::ListMirrorsResponse,
-        > = Method::new("/kontiki.v1.Mirrors/ListMirrors");
-        pub const append_mirror: Method<
-            crate::latest::AppendMirrorRequest,
-            crate::latest::AppendMirrorResponse,
-        > = Method::new("/kontiki.v1.Mirrors/AppendMirror");
-        pub const copy_offsets: Method<
-            crate::latest::CopyOffsetsRequest,
-            crate::latest::CopyOffsetsResponse,
-        > = Method::new("/kontiki.v1.Mirrors/CopyOffsets");
-        pub const promote_mirror: Method<
-            crate::latest::PromoteMirrorRequest,
-            crate::latest::PromoteMirrorResponse,
-        > = Method::new("/kontiki.v1.Mirrors/PromoteMirror");
+        pub const sync_mirror: Method<crate::latest::SyncMirrorRequest, crate::latest::SyncMirrorResponse> =
+            Method::new("/kontiki.v1.Mirrors/SyncMirror");
+        pub const list_mirrors: Method<crate::latest::ListMirrorsRequest, crate::latest::ListMirrorsResponse> =
+            Method::new("/kontiki.v1.Mirrors/ListMirrors");
+        pub const append_mirror: Method<crate::latest::AppendMirrorRequest, crate::latest::AppendMirrorResponse> =
+            Method::new("/kontiki.v1.Mirrors/AppendMirror");
+        pub const copy_offsets: Method<crate::latest::CopyOffsetsRequest, crate::latest::CopyOffsetsResponse> =
+            Method::new("/kontiki.v1.Mirrors/CopyOffsets");
+        pub const promote_mirror: Method<crate::latest::PromoteMirrorRequest, crate::latest::PromoteMirrorResponse> =
+            Method::new("/kontiki.v1.Mirrors/PromoteMirror");
     }
 }
 /// Generated client implementations.
@@ -8608,10 +8605,10 @@ pub mod topics_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Creates, alters, describes and deletes topics.
     #[derive(Debug, Clone)]
     pub struct TopicsClient<T> {
@@ -8640,13 +8637,14 @@ pub mod topics_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             TopicsClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -8685,8 +8683,10 @@ pub mod topics_client {
         pub async fn create_topic(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::CreateTopicRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::CreateTopicResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::CreateTopicResponse>,
+            tonic::Status,
+        > {
             let request = methods::create_topic.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -8694,8 +8694,10 @@ pub mod topics_client {
         pub async fn alter_topic(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::AlterTopicRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::AlterTopicResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::AlterTopicResponse>,
+            tonic::Status,
+        > {
             let request = methods::alter_topic.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -8704,8 +8706,10 @@ pub mod topics_client {
         pub async fn describe_topic(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::DescribeTopicRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::DescribeTopicResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::DescribeTopicResponse>,
+            tonic::Status,
+        > {
             let request = methods::describe_topic.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -8713,8 +8717,10 @@ pub mod topics_client {
         pub async fn list_topics(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::ListTopicsRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::ListTopicsResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::ListTopicsResponse>,
+            tonic::Status,
+        > {
             let request = methods::list_topics.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -8723,8 +8729,10 @@ pub mod topics_client {
         pub async fn delete_topic(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::DeleteTopicRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::DeleteTopicResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::DeleteTopicResponse>,
+            tonic::Status,
+        > {
             let request = methods::delete_topic.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -8732,8 +8740,10 @@ pub mod topics_client {
         pub async fn add_partitions(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::AddPartitionsRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::AddPartitionsResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::AddPartitionsResponse>,
+            tonic::Status,
+        > {
             let request = methods::add_partitions.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -8742,30 +8752,18 @@ pub mod topics_client {
     #[allow(non_upper_case_globals)]
     pub mod methods {
         use crate::unary::Method;
-        pub const create_topic: Method<
-            crate::latest::CreateTopicRequest,
-            crate::latest::CreateTopicResponse,
-        > = Method::new("/kontiki.v1.Topics/CreateTopic");
-        pub const alter_topic: Method<
-            crate::latest::AlterTopicRequest,
-            crate::latest::AlterTopicResponse,
-        > = Method::new("/kontiki.v1.Topics/AlterTopic");
-        pub const describe_topic: Method<
-            crate::latest::DescribeTopicRequest,
-            crate::latest::DescribeTopicResponse,
-        > = Method::new("/kontiki.v1.Topics/DescribeTopic");
-        pub const list_topics: Method<
-            crate::latest::ListTopicsRequest,
-            crate::latest::ListTopicsResponse,
-        > = Method::new("/kontiki.v1.Topics/ListTopics");
-        pub const delete_topic: Method<
-            crate::latest::DeleteTopicRequest,
-            crate::latest::DeleteTopicResponse,
-        > = Method::new("/kontiki.v1.Topics/DeleteTopic");
-        pub const add_partitions: Method<
-            crate::latest::AddPartitionsRequest,
-            crate::latest::AddPartitionsResponse,
-        > = Method::new("/kontiki.v1.Topics/AddPartitions");
+        pub const create_topic: Method<crate::latest::CreateTopicRequest, crate::latest::CreateTopicResponse> =
+            Method::new("/kontiki.v1.Topics/CreateTopic");
+        pub const alter_topic: Method<crate::latest::AlterTopicRequest, crate::latest::AlterTopicResponse> =
+            Method::new("/kontiki.v1.Topics/AlterTopic");
+        pub const describe_topic: Method<crate::latest::DescribeTopicRequest, crate::latest::DescribeTopicResponse> =
+            Method::new("/kontiki.v1.Topics/DescribeTopic");
+        pub const list_topics: Method<crate::latest::ListTopicsRequest, crate::latest::ListTopicsResponse> =
+            Method::new("/kontiki.v1.Topics/ListTopics");
+        pub const delete_topic: Method<crate::latest::DeleteTopicRequest, crate::latest::DeleteTopicResponse> =
+            Method::new("/kontiki.v1.Topics/DeleteTopic");
+        pub const add_partitions: Method<crate::latest::AddPartitionsRequest, crate::latest::AddPartitionsResponse> =
+            Method::new("/kontiki.v1.Topics/AddPartitions");
     }
 }
 /// Generated client implementations.
@@ -8776,10 +8774,10 @@ pub mod transactions_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Commits units of work, and administers them and Kafka transactions. Any node can handle any call.
     ///
     /// A unit of work is a list of writes that take effect together or not at all. Its outputs are
@@ -8815,13 +8813,14 @@ pub mod transactions_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             TransactionsClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -8862,8 +8861,10 @@ pub mod transactions_client {
         pub async fn commit(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::CommitUnitRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::CommitUnitResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::CommitUnitResponse>,
+            tonic::Status,
+        > {
             let request = methods::commit.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -8874,8 +8875,10 @@ pub mod transactions_client {
         pub async fn prepare(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::PrepareUnitRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::PrepareUnitResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::PrepareUnitResponse>,
+            tonic::Status,
+        > {
             let request = methods::prepare.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -8931,30 +8934,18 @@ pub mod transactions_client {
     #[allow(non_upper_case_globals)]
     pub mod methods {
         use crate::unary::Method;
-        pub const commit: Method<
-            crate::latest::CommitUnitRequest,
-            crate::latest::CommitUnitResponse,
-        > = Method::new("/kontiki.v1.Transactions/Commit");
-        pub const prepare: Method<
-            crate::latest::PrepareUnitRequest,
-            crate::latest::PrepareUnitResponse,
-        > = Method::new("/kontiki.v1.Transactions/Prepare");
-        pub const decide: Method<
-            crate::latest::DecideTransactionRequest,
-            crate::latest::DecideTransactionResponse,
-        > = Method::new("/kontiki.v1.Transactions/Decide");
-        pub const describe: Method<
-            crate::latest::DescribeTransactionRequest,
-            crate::latest::DescribeTransactionResponse,
-        > = Method::new("/kontiki.v1.Transactions/Describe");
-        pub const list: Method<
-            crate::latest::ListTransactionsRequest,
-            crate::latest::ListTransactionsResponse,
-        > = Method::new("/kontiki.v1.Transactions/List");
-        pub const fetch_offsets: Method<
-            crate::latest::FetchStableOffsetsRequest,
-            crate::latest::FetchStableOffsetsResponse,
-        > = Method::new("/kontiki.v1.Transactions/FetchOffsets");
+        pub const commit: Method<crate::latest::CommitUnitRequest, crate::latest::CommitUnitResponse> =
+            Method::new("/kontiki.v1.Transactions/Commit");
+        pub const prepare: Method<crate::latest::PrepareUnitRequest, crate::latest::PrepareUnitResponse> =
+            Method::new("/kontiki.v1.Transactions/Prepare");
+        pub const decide: Method<crate::latest::DecideTransactionRequest, crate::latest::DecideTransactionResponse> =
+            Method::new("/kontiki.v1.Transactions/Decide");
+        pub const describe: Method<crate::latest::DescribeTransactionRequest, crate::latest::DescribeTransactionResponse> =
+            Method::new("/kontiki.v1.Transactions/Describe");
+        pub const list: Method<crate::latest::ListTransactionsRequest, crate::latest::ListTransactionsResponse> =
+            Method::new("/kontiki.v1.Transactions/List");
+        pub const fetch_offsets: Method<crate::latest::FetchStableOffsetsRequest, crate::latest::FetchStableOffsetsResponse> =
+            Method::new("/kontiki.v1.Transactions/FetchOffsets");
     }
 }
 /// Generated client implementations.
@@ -8965,10 +8956,10 @@ pub mod access_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Manages users, roles and access rules. Rules are enforced on nodes with `access.enabled`, which
     /// deny everything that no rule allows.
     ///
@@ -9003,13 +8994,14 @@ pub mod access_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             AccessClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -9048,16 +9040,20 @@ pub mod access_client {
         pub async fn who_am_i(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::WhoAmIRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::WhoAmIResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::WhoAmIResponse>,
+            tonic::Status,
+        > {
             let request = methods::who_am_i.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         pub async fn create_user(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::CreateUserRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::CreateUserResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::CreateUserResponse>,
+            tonic::Status,
+        > {
             let request = methods::create_user.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -9065,8 +9061,10 @@ pub mod access_client {
         pub async fn alter_user(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::AlterUserRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::AlterUserResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::AlterUserResponse>,
+            tonic::Status,
+        > {
             let request = methods::alter_user.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -9085,8 +9083,10 @@ pub mod access_client {
         pub async fn set_user_origin(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::SetUserOriginRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::SetUserOriginResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::SetUserOriginResponse>,
+            tonic::Status,
+        > {
             let request = methods::set_user_origin.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -9094,16 +9094,20 @@ pub mod access_client {
         pub async fn delete_user(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::DeleteUserRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::DeleteUserResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::DeleteUserResponse>,
+            tonic::Status,
+        > {
             let request = methods::delete_user.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         pub async fn list_users(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::ListUsersRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::ListUsersResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::ListUsersResponse>,
+            tonic::Status,
+        > {
             let request = methods::list_users.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -9131,8 +9135,10 @@ pub mod access_client {
         pub async fn create_role(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::CreateRoleRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::CreateRoleResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::CreateRoleResponse>,
+            tonic::Status,
+        > {
             let request = methods::create_role.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -9140,40 +9146,50 @@ pub mod access_client {
         pub async fn delete_role(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::DeleteRoleRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::DeleteRoleResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::DeleteRoleResponse>,
+            tonic::Status,
+        > {
             let request = methods::delete_role.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         pub async fn list_roles(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::ListRolesRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::ListRolesResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::ListRolesResponse>,
+            tonic::Status,
+        > {
             let request = methods::list_roles.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         pub async fn add_rule(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::AddRuleRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::AddRuleResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::AddRuleResponse>,
+            tonic::Status,
+        > {
             let request = methods::add_rule.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         pub async fn delete_rule(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::DeleteRuleRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::DeleteRuleResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::DeleteRuleResponse>,
+            tonic::Status,
+        > {
             let request = methods::delete_rule.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         pub async fn list_rules(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::ListRulesRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::ListRulesResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::ListRulesResponse>,
+            tonic::Status,
+        > {
             let request = methods::list_rules.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -9195,64 +9211,36 @@ pub mod access_client {
         use crate::unary::Method;
         pub const who_am_i: Method<crate::latest::WhoAmIRequest, crate::latest::WhoAmIResponse> =
             Method::new("/kontiki.v1.Access/WhoAmI");
-        pub const create_user: Method<
-            crate::latest::CreateUserRequest,
-            crate::latest::CreateUserResponse,
-        > = Method::new("/kontiki.v1.Access/CreateUser");
-        pub const alter_user: Method<
-            crate::latest::AlterUserRequest,
-            crate::latest::AlterUserResponse,
-        > = Method::new("/kontiki.v1.Access/AlterUser");
-        pub const alter_user_limits: Method<
-            crate::latest::AlterUserLimitsRequest,
-            crate::latest::AlterUserLimitsResponse,
-        > = Method::new("/kontiki.v1.Access/AlterUserLimits");
-        pub const set_user_origin: Method<
-            crate::latest::SetUserOriginRequest,
-            crate::latest::SetUserOriginResponse,
-        > = Method::new("/kontiki.v1.Access/SetUserOrigin");
-        pub const delete_user: Method<
-            crate::latest::DeleteUserRequest,
-            crate::latest::DeleteUserResponse,
-        > = Method::new("/kontiki.v1.Access/DeleteUser");
-        pub const list_users: Method<
-            crate::latest::ListUsersRequest,
-            crate::latest::ListUsersResponse,
-        > = Method::new("/kontiki.v1.Access/ListUsers");
-        pub const create_access_key: Method<
-            crate::latest::CreateAccessKeyRequest,
-            crate::latest::CreateAccessKeyResponse,
-        > = Method::new("/kontiki.v1.Access/CreateAccessKey");
-        pub const delete_access_key: Method<
-            crate::latest::DeleteAccessKeyRequest,
-            crate::latest::DeleteAccessKeyResponse,
-        > = Method::new("/kontiki.v1.Access/DeleteAccessKey");
-        pub const create_role: Method<
-            crate::latest::CreateRoleRequest,
-            crate::latest::CreateRoleResponse,
-        > = Method::new("/kontiki.v1.Access/CreateRole");
-        pub const delete_role: Method<
-            crate::latest::DeleteRoleRequest,
-            crate::latest::DeleteRoleResponse,
-        > = Method::new("/kontiki.v1.Access/DeleteRole");
-        pub const list_roles: Method<
-            crate::latest::ListRolesRequest,
-            crate::latest::ListRolesResponse,
-        > = Method::new("/kontiki.v1.Access/ListRoles");
+        pub const create_user: Method<crate::latest::CreateUserRequest, crate::latest::CreateUserResponse> =
+            Method::new("/kontiki.v1.Access/CreateUser");
+        pub const alter_user: Method<crate::latest::AlterUserRequest, crate::latest::AlterUserResponse> =
+            Method::new("/kontiki.v1.Access/AlterUser");
+        pub const alter_user_limits: Method<crate::latest::AlterUserLimitsRequest, crate::latest::AlterUserLimitsResponse> =
+            Method::new("/kontiki.v1.Access/AlterUserLimits");
+        pub const set_user_origin: Method<crate::latest::SetUserOriginRequest, crate::latest::SetUserOriginResponse> =
+            Method::new("/kontiki.v1.Access/SetUserOrigin");
+        pub const delete_user: Method<crate::latest::DeleteUserRequest, crate::latest::DeleteUserResponse> =
+            Method::new("/kontiki.v1.Access/DeleteUser");
+        pub const list_users: Method<crate::latest::ListUsersRequest, crate::latest::ListUsersResponse> =
+            Method::new("/kontiki.v1.Access/ListUsers");
+        pub const create_access_key: Method<crate::latest::CreateAccessKeyRequest, crate::latest::CreateAccessKeyResponse> =
+            Method::new("/kontiki.v1.Access/CreateAccessKey");
+        pub const delete_access_key: Method<crate::latest::DeleteAccessKeyRequest, crate::latest::DeleteAccessKeyResponse> =
+            Method::new("/kontiki.v1.Access/DeleteAccessKey");
+        pub const create_role: Method<crate::latest::CreateRoleRequest, crate::latest::CreateRoleResponse> =
+            Method::new("/kontiki.v1.Access/CreateRole");
+        pub const delete_role: Method<crate::latest::DeleteRoleRequest, crate::latest::DeleteRoleResponse> =
+            Method::new("/kontiki.v1.Access/DeleteRole");
+        pub const list_roles: Method<crate::latest::ListRolesRequest, crate::latest::ListRolesResponse> =
+            Method::new("/kontiki.v1.Access/ListRoles");
         pub const add_rule: Method<crate::latest::AddRuleRequest, crate::latest::AddRuleResponse> =
             Method::new("/kontiki.v1.Access/AddRule");
-        pub const delete_rule: Method<
-            crate::latest::DeleteRuleRequest,
-            crate::latest::DeleteRuleResponse,
-        > = Method::new("/kontiki.v1.Access/DeleteRule");
-        pub const list_rules: Method<
-            crate::latest::ListRulesRequest,
-            crate::latest::ListRulesResponse,
-        > = Method::new("/kontiki.v1.Access/ListRules");
-        pub const check_permission: Method<
-            crate::latest::CheckPermissionRequest,
-            crate::latest::CheckPermissionResponse,
-        > = Method::new("/kontiki.v1.Access/CheckPermission");
+        pub const delete_rule: Method<crate::latest::DeleteRuleRequest, crate::latest::DeleteRuleResponse> =
+            Method::new("/kontiki.v1.Access/DeleteRule");
+        pub const list_rules: Method<crate::latest::ListRulesRequest, crate::latest::ListRulesResponse> =
+            Method::new("/kontiki.v1.Access/ListRules");
+        pub const check_permission: Method<crate::latest::CheckPermissionRequest, crate::latest::CheckPermissionResponse> =
+            Method::new("/kontiki.v1.Access/CheckPermission");
     }
 }
 /// Generated client implementations.
@@ -9263,10 +9251,10 @@ pub mod cluster_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Cluster administration: nodes, shards (Raft groups), replica placement and leadership.
     #[derive(Debug, Clone)]
     pub struct ClusterClient<T> {
@@ -9295,13 +9283,14 @@ pub mod cluster_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             ClusterClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -9351,8 +9340,10 @@ pub mod cluster_client {
         pub async fn diagnose(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::DiagnoseRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::DiagnoseResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::DiagnoseResponse>,
+            tonic::Status,
+        > {
             let request = methods::diagnose.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -9361,8 +9352,10 @@ pub mod cluster_client {
         pub async fn add_node(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::AddNodeRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::AddNodeResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::AddNodeResponse>,
+            tonic::Status,
+        > {
             let request = methods::add_node.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -9371,8 +9364,10 @@ pub mod cluster_client {
         pub async fn remove_node(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::RemoveNodeRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::RemoveNodeResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::RemoveNodeResponse>,
+            tonic::Status,
+        > {
             let request = methods::remove_node.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -9380,8 +9375,10 @@ pub mod cluster_client {
         pub async fn keep_node(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::KeepNodeRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::KeepNodeResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::KeepNodeResponse>,
+            tonic::Status,
+        > {
             let request = methods::keep_node.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -9389,8 +9386,10 @@ pub mod cluster_client {
         pub async fn move_shard(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::MoveShardRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::MoveShardResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::MoveShardResponse>,
+            tonic::Status,
+        > {
             let request = methods::move_shard.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -9412,8 +9411,10 @@ pub mod cluster_client {
         pub async fn add_shards(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::AddShardsRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::AddShardsResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::AddShardsResponse>,
+            tonic::Status,
+        > {
             let request = methods::add_shards.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -9421,8 +9422,10 @@ pub mod cluster_client {
         pub async fn rebalance(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::RebalanceRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::RebalanceResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::RebalanceResponse>,
+            tonic::Status,
+        > {
             let request = methods::rebalance.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -9433,8 +9436,10 @@ pub mod cluster_client {
         pub async fn move_partition(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::MovePartitionRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::MovePartitionResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::MovePartitionResponse>,
+            tonic::Status,
+        > {
             let request = methods::move_partition.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -9478,8 +9483,10 @@ pub mod cluster_client {
         pub async fn set_autopilot(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::SetAutopilotRequest>,
-        ) -> std::result::Result<tonic::Response<crate::latest::SetAutopilotResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::SetAutopilotResponse>,
+            tonic::Status,
+        > {
             let request = methods::set_autopilot.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -9501,63 +9508,35 @@ pub mod cluster_client {
     #[allow(non_upper_case_globals)]
     pub mod methods {
         use crate::unary::Method;
-        pub const describe_cluster: Method<
-            crate::latest::DescribeClusterRequest,
-            crate::latest::DescribeClusterResponse,
-        > = Method::new("/kontiki.v1.Cluster/DescribeCluster");
-        pub const diagnose: Method<
-            crate::latest::DiagnoseRequest,
-            crate::latest::DiagnoseResponse,
-        > = Method::new("/kontiki.v1.Cluster/Diagnose");
+        pub const describe_cluster: Method<crate::latest::DescribeClusterRequest, crate::latest::DescribeClusterResponse> =
+            Method::new("/kontiki.v1.Cluster/DescribeCluster");
+        pub const diagnose: Method<crate::latest::DiagnoseRequest, crate::latest::DiagnoseResponse> =
+            Method::new("/kontiki.v1.Cluster/Diagnose");
         pub const add_node: Method<crate::latest::AddNodeRequest, crate::latest::AddNodeResponse> =
             Method::new("/kontiki.v1.Cluster/AddNode");
-        pub const remove_node: Method<
-            crate::latest::RemoveNodeRequest,
-            crate::latest::RemoveNodeResponse,
-        > = Method::new("/kontiki.v1.Cluster/RemoveNode");
-        pub const keep_node: Method<
-            crate::latest::KeepNodeRequest,
-            crate::latest::KeepNodeResponse,
-        > = Method::new("/kontiki.v1.Cluster/KeepNode");
-        pub const move_shard: Method<
-            crate::latest::MoveShardRequest,
-            crate::latest::MoveShardResponse,
-        > = Method::new("/kontiki.v1.Cluster/MoveShard");
-        pub const transfer_leadership: Method<
-            crate::latest::TransferLeadershipRequest,
-            crate::latest::TransferLeadershipResponse,
-        > = Method::new("/kontiki.v1.Cluster/TransferLeadership");
-        pub const add_shards: Method<
-            crate::latest::AddShardsRequest,
-            crate::latest::AddShardsResponse,
-        > = Method::new("/kontiki.v1.Cluster/AddShards");
-        pub const rebalance: Method<
-            crate::latest::RebalanceRequest,
-            crate::latest::RebalanceResponse,
-        > = Method::new("/kontiki.v1.Cluster/Rebalance");
-        pub const move_partition: Method<
-            crate::latest::MovePartitionRequest,
-            crate::latest::MovePartitionResponse,
-        > = Method::new("/kontiki.v1.Cluster/MovePartition");
-        pub const list_partition_moves: Method<
-            crate::latest::ListPartitionMovesRequest,
-            crate::latest::ListPartitionMovesResponse,
-        > = Method::new("/kontiki.v1.Cluster/ListPartitionMoves");
-        pub const cancel_partition_moves: Method<
-            crate::latest::CancelPartitionMovesRequest,
-            crate::latest::CancelPartitionMovesResponse,
-        > = Method::new("/kontiki.v1.Cluster/CancelPartitionMoves");
-        pub const rebalance_partitions: Method<
-            crate::latest::RebalancePartitionsRequest,
-            crate::latest::RebalancePartitionsResponse,
-        > = Method::new("/kontiki.v1.Cluster/RebalancePartitions");
-        pub const set_autopilot: Method<
-            crate::latest::SetAutopilotRequest,
-            crate::latest::SetAutopilotResponse,
-        > = Method::new("/kontiki.v1.Cluster/SetAutopilot");
-        pub const raise_feature_level: Method<
-            crate::latest::RaiseFeatureLevelRequest,
-            crate::latest::RaiseFeatureLevelResponse,
-        > = Method::new("/kontiki.v1.Cluster/RaiseFeatureLevel");
+        pub const remove_node: Method<crate::latest::RemoveNodeRequest, crate::latest::RemoveNodeResponse> =
+            Method::new("/kontiki.v1.Cluster/RemoveNode");
+        pub const keep_node: Method<crate::latest::KeepNodeRequest, crate::latest::KeepNodeResponse> =
+            Method::new("/kontiki.v1.Cluster/KeepNode");
+        pub const move_shard: Method<crate::latest::MoveShardRequest, crate::latest::MoveShardResponse> =
+            Method::new("/kontiki.v1.Cluster/MoveShard");
+        pub const transfer_leadership: Method<crate::latest::TransferLeadershipRequest, crate::latest::TransferLeadershipResponse> =
+            Method::new("/kontiki.v1.Cluster/TransferLeadership");
+        pub const add_shards: Method<crate::latest::AddShardsRequest, crate::latest::AddShardsResponse> =
+            Method::new("/kontiki.v1.Cluster/AddShards");
+        pub const rebalance: Method<crate::latest::RebalanceRequest, crate::latest::RebalanceResponse> =
+            Method::new("/kontiki.v1.Cluster/Rebalance");
+        pub const move_partition: Method<crate::latest::MovePartitionRequest, crate::latest::MovePartitionResponse> =
+            Method::new("/kontiki.v1.Cluster/MovePartition");
+        pub const list_partition_moves: Method<crate::latest::ListPartitionMovesRequest, crate::latest::ListPartitionMovesResponse> =
+            Method::new("/kontiki.v1.Cluster/ListPartitionMoves");
+        pub const cancel_partition_moves: Method<crate::latest::CancelPartitionMovesRequest, crate::latest::CancelPartitionMovesResponse> =
+            Method::new("/kontiki.v1.Cluster/CancelPartitionMoves");
+        pub const rebalance_partitions: Method<crate::latest::RebalancePartitionsRequest, crate::latest::RebalancePartitionsResponse> =
+            Method::new("/kontiki.v1.Cluster/RebalancePartitions");
+        pub const set_autopilot: Method<crate::latest::SetAutopilotRequest, crate::latest::SetAutopilotResponse> =
+            Method::new("/kontiki.v1.Cluster/SetAutopilot");
+        pub const raise_feature_level: Method<crate::latest::RaiseFeatureLevelRequest, crate::latest::RaiseFeatureLevelResponse> =
+            Method::new("/kontiki.v1.Cluster/RaiseFeatureLevel");
     }
 }

@@ -402,10 +402,10 @@ pub mod backup_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Backs up a whole cluster and restores it into a new one. `kontiki backup` uses this service and
     /// stores backups in a directory or an S3-compatible store. Rows are opaque to clients.
     #[derive(Debug, Clone)]
@@ -435,13 +435,14 @@ pub mod backup_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             BackupClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -482,8 +483,10 @@ pub mod backup_client {
         pub async fn begin_backup(
             &mut self,
             request: impl tonic::IntoRequest<super::BeginBackupRequest>,
-        ) -> std::result::Result<tonic::Response<super::BeginBackupResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::BeginBackupResponse>,
+            tonic::Status,
+        > {
             let request = methods::begin_backup.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -492,8 +495,10 @@ pub mod backup_client {
         pub async fn keep_backup(
             &mut self,
             request: impl tonic::IntoRequest<super::KeepBackupRequest>,
-        ) -> std::result::Result<tonic::Response<super::KeepBackupResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::KeepBackupResponse>,
+            tonic::Status,
+        > {
             let request = methods::keep_backup.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -505,20 +510,31 @@ pub mod backup_client {
             tonic::Response<tonic::codec::Streaming<super::BackupPart>>,
             tonic::Status,
         > {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Backup/ReadBackup");
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Backup/ReadBackup",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Backup", "ReadBackup"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Backup", "ReadBackup"));
             self.inner.server_streaming(req, path, codec).await
         }
         /// Deletes the point-in-time shard copies that the nodes keep for a backup.
         pub async fn end_backup(
             &mut self,
             request: impl tonic::IntoRequest<super::EndBackupRequest>,
-        ) -> std::result::Result<tonic::Response<super::EndBackupResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::EndBackupResponse>,
+            tonic::Status,
+        > {
             let request = methods::end_backup.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -527,8 +543,10 @@ pub mod backup_client {
         pub async fn record_backup(
             &mut self,
             request: impl tonic::IntoRequest<super::RecordBackupRequest>,
-        ) -> std::result::Result<tonic::Response<super::RecordBackupResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::RecordBackupResponse>,
+            tonic::Status,
+        > {
             let request = methods::record_backup.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -538,8 +556,10 @@ pub mod backup_client {
         pub async fn begin_restore(
             &mut self,
             request: impl tonic::IntoRequest<super::BeginRestoreRequest>,
-        ) -> std::result::Result<tonic::Response<super::BeginRestoreResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::BeginRestoreResponse>,
+            tonic::Status,
+        > {
             let request = methods::begin_restore.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -548,8 +568,10 @@ pub mod backup_client {
         pub async fn restore_part(
             &mut self,
             request: impl tonic::IntoRequest<super::RestorePartRequest>,
-        ) -> std::result::Result<tonic::Response<super::RestorePartResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::RestorePartResponse>,
+            tonic::Status,
+        > {
             let request = methods::restore_part.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -557,8 +579,10 @@ pub mod backup_client {
         pub async fn finish_restore(
             &mut self,
             request: impl tonic::IntoRequest<super::FinishRestoreRequest>,
-        ) -> std::result::Result<tonic::Response<super::FinishRestoreResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::FinishRestoreResponse>,
+            tonic::Status,
+        > {
             let request = methods::finish_restore.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -567,34 +591,20 @@ pub mod backup_client {
     #[allow(non_upper_case_globals)]
     pub mod methods {
         use crate::unary::Method;
-        pub const begin_backup: Method<
-            super::super::BeginBackupRequest,
-            super::super::BeginBackupResponse,
-        > = Method::new("/kontiki.v1.Backup/BeginBackup");
-        pub const keep_backup: Method<
-            super::super::KeepBackupRequest,
-            super::super::KeepBackupResponse,
-        > = Method::new("/kontiki.v1.Backup/KeepBackup");
-        pub const end_backup: Method<
-            super::super::EndBackupRequest,
-            super::super::EndBackupResponse,
-        > = Method::new("/kontiki.v1.Backup/EndBackup");
-        pub const record_backup: Method<
-            super::super::RecordBackupRequest,
-            super::super::RecordBackupResponse,
-        > = Method::new("/kontiki.v1.Backup/RecordBackup");
-        pub const begin_restore: Method<
-            super::super::BeginRestoreRequest,
-            super::super::BeginRestoreResponse,
-        > = Method::new("/kontiki.v1.Backup/BeginRestore");
-        pub const restore_part: Method<
-            super::super::RestorePartRequest,
-            super::super::RestorePartResponse,
-        > = Method::new("/kontiki.v1.Backup/RestorePart");
-        pub const finish_restore: Method<
-            super::super::FinishRestoreRequest,
-            super::super::FinishRestoreResponse,
-        > = Method::new("/kontiki.v1.Backup/FinishRestore");
+        pub const begin_backup: Method<super::super::BeginBackupRequest, super::super::BeginBackupResponse> =
+            Method::new("/kontiki.v1.Backup/BeginBackup");
+        pub const keep_backup: Method<super::super::KeepBackupRequest, super::super::KeepBackupResponse> =
+            Method::new("/kontiki.v1.Backup/KeepBackup");
+        pub const end_backup: Method<super::super::EndBackupRequest, super::super::EndBackupResponse> =
+            Method::new("/kontiki.v1.Backup/EndBackup");
+        pub const record_backup: Method<super::super::RecordBackupRequest, super::super::RecordBackupResponse> =
+            Method::new("/kontiki.v1.Backup/RecordBackup");
+        pub const begin_restore: Method<super::super::BeginRestoreRequest, super::super::BeginRestoreResponse> =
+            Method::new("/kontiki.v1.Backup/BeginRestore");
+        pub const restore_part: Method<super::super::RestorePartRequest, super::super::RestorePartResponse> =
+            Method::new("/kontiki.v1.Backup/RestorePart");
+        pub const finish_restore: Method<super::super::FinishRestoreRequest, super::super::FinishRestoreResponse> =
+            Method::new("/kontiki.v1.Backup/FinishRestore");
     }
 }
 /// Generated server implementations.
@@ -605,7 +615,7 @@ pub mod backup_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with BackupServer.
@@ -617,17 +627,24 @@ pub mod backup_server {
         async fn begin_backup(
             &self,
             request: tonic::Request<super::BeginBackupRequest>,
-        ) -> std::result::Result<tonic::Response<super::BeginBackupResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::BeginBackupResponse>,
+            tonic::Status,
+        >;
         /// Keeps the shard copies of a backup from expiring. Fails with NOT_FOUND (code 1081) if a node
         /// has lost its copies, in which case the backup cannot be completed.
         async fn keep_backup(
             &self,
             request: tonic::Request<super::KeepBackupRequest>,
-        ) -> std::result::Result<tonic::Response<super::KeepBackupResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::KeepBackupResponse>,
+            tonic::Status,
+        >;
         /// Server streaming response type for the ReadBackup method.
         type ReadBackupStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::BackupPart, tonic::Status>,
-            > + std::marker::Send
+            >
+            + std::marker::Send
             + 'static;
         /// Streams the copy of one shard.
         async fn read_backup(
@@ -638,31 +655,46 @@ pub mod backup_server {
         async fn end_backup(
             &self,
             request: tonic::Request<super::EndBackupRequest>,
-        ) -> std::result::Result<tonic::Response<super::EndBackupResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::EndBackupResponse>,
+            tonic::Status,
+        >;
         /// Reports that a backup has been stored completely. The metric kontiki_backup_last_seconds shows
         /// the newest reported time. Requires feature level 8.
         async fn record_backup(
             &self,
             request: tonic::Request<super::RecordBackupRequest>,
-        ) -> std::result::Result<tonic::Response<super::RecordBackupResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::RecordBackupResponse>,
+            tonic::Status,
+        >;
         /// Prepares a new cluster for a restore, or returns the progress of a restore already started.
         /// Fails with CONFLICT (code 291) if the cluster has been used, has a different number of shards,
         /// or is restoring another backup.
         async fn begin_restore(
             &self,
             request: tonic::Request<super::BeginRestoreRequest>,
-        ) -> std::result::Result<tonic::Response<super::BeginRestoreResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::BeginRestoreResponse>,
+            tonic::Status,
+        >;
         /// Writes the rows of the next BackupPart to a shard. Parts that were already restored are
         /// ignored.
         async fn restore_part(
             &self,
             request: tonic::Request<super::RestorePartRequest>,
-        ) -> std::result::Result<tonic::Response<super::RestorePartResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::RestorePartResponse>,
+            tonic::Status,
+        >;
         /// Completes the restore after the last part. The cluster then serves the restored data.
         async fn finish_restore(
             &self,
             request: tonic::Request<super::FinishRestoreRequest>,
-        ) -> std::result::Result<tonic::Response<super::FinishRestoreResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::FinishRestoreResponse>,
+            tonic::Status,
+        >;
     }
     /// Backs up a whole cluster and restores it into a new one. `kontiki backup` uses this service and
     /// stores backups in a directory or an S3-compatible store. Rows are opaque to clients.
@@ -687,7 +719,10 @@ pub mod backup_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -766,20 +801,24 @@ pub mod backup_server {
                 "/kontiki.v1.Backup/ReadBackup" => {
                     #[allow(non_camel_case_types)]
                     struct ReadBackupSvc<T: Backup>(pub Arc<T>);
-                    impl<T: Backup> tonic::server::ServerStreamingService<super::ReadBackupRequest>
-                        for ReadBackupSvc<T>
-                    {
+                    impl<
+                        T: Backup,
+                    > tonic::server::ServerStreamingService<super::ReadBackupRequest>
+                    for ReadBackupSvc<T> {
                         type Response = super::BackupPart;
                         type ResponseStream = T::ReadBackupStream;
-                        type Future =
-                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ReadBackupRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Backup>::read_backup(&inner, request).await };
+                            let fut = async move {
+                                <T as Backup>::read_backup(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -840,22 +879,30 @@ pub mod backup_server {
                 "/kontiki.v1.Backup/FinishRestore" => {
                     server.serve(req, decode::<super::FinishRestoreRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Backup>::finish_restore(&inner, typed_request(request));
+                            let call = <T as Backup>::finish_restore(&inner, typed_request(request));
                             erased_response(call.await)
                         })
                     })
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -1795,10 +1842,10 @@ pub mod log_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Produces and fetches records, and looks up offsets.
     ///
     /// A topic has partitions 0..n-1. A partition is an ordered log of records with consecutive offsets,
@@ -1843,18 +1890,22 @@ pub mod log_client {
             let inner = tonic::client::Grpc::with_origin(inner, origin);
             Self { inner }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> LogClient<InterceptedService<T, F>>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> LogClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             LogClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -1894,7 +1945,10 @@ pub mod log_client {
         pub async fn metadata(
             &mut self,
             request: impl tonic::IntoRequest<super::MetadataRequest>,
-        ) -> std::result::Result<tonic::Response<super::MetadataResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::MetadataResponse>,
+            tonic::Status,
+        > {
             let request = methods::metadata.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -1903,7 +1957,10 @@ pub mod log_client {
         pub async fn produce(
             &mut self,
             request: impl tonic::IntoRequest<super::ProduceRequest>,
-        ) -> std::result::Result<tonic::Response<super::ProduceResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ProduceResponse>,
+            tonic::Status,
+        > {
             let request = methods::produce.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -1919,13 +1976,21 @@ pub mod log_client {
             tonic::Response<tonic::codec::Streaming<super::ProduceResponse>>,
             tonic::Status,
         > {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Log/ProduceStream");
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Log/ProduceStream",
+            );
             let mut req = request.into_streaming_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Log", "ProduceStream"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Log", "ProduceStream"));
             self.inner.streaming(req, path, codec).await
         }
         /// Reads records from one or more partitions, waiting up to `max_wait_ms` for `min_bytes`.
@@ -1951,26 +2016,38 @@ pub mod log_client {
         /// used.
         pub async fn fetch_stream(
             &mut self,
-            request: impl tonic::IntoStreamingRequest<Message = super::FetchStreamRequest>,
+            request: impl tonic::IntoStreamingRequest<
+                Message = super::FetchStreamRequest,
+            >,
         ) -> std::result::Result<
             tonic::Response<tonic::codec::Streaming<super::FetchStreamResponse>>,
             tonic::Status,
         > {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Log/FetchStream");
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Log/FetchStream",
+            );
             let mut req = request.into_streaming_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Log", "FetchStream"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Log", "FetchStream"));
             self.inner.streaming(req, path, codec).await
         }
         /// Finds offsets: the earliest, the latest (the high watermark), or by timestamp.
         pub async fn list_offsets(
             &mut self,
             request: impl tonic::IntoRequest<super::ListOffsetsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListOffsetsResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::ListOffsetsResponse>,
+            tonic::Status,
+        > {
             let request = methods::list_offsets.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -1979,8 +2056,10 @@ pub mod log_client {
         pub async fn init_producer(
             &mut self,
             request: impl tonic::IntoRequest<super::InitProducerRequest>,
-        ) -> std::result::Result<tonic::Response<super::InitProducerResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::InitProducerResponse>,
+            tonic::Status,
+        > {
             let request = methods::init_producer.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -1988,8 +2067,10 @@ pub mod log_client {
         pub async fn delete_records(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteRecordsRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteRecordsResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteRecordsResponse>,
+            tonic::Status,
+        > {
             let request = methods::delete_records.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -2004,18 +2085,12 @@ pub mod log_client {
             Method::new("/kontiki.v1.Log/Produce");
         pub const fetch: Method<super::super::FetchRequest, super::super::FetchResponse> =
             Method::new("/kontiki.v1.Log/Fetch");
-        pub const list_offsets: Method<
-            super::super::ListOffsetsRequest,
-            super::super::ListOffsetsResponse,
-        > = Method::new("/kontiki.v1.Log/ListOffsets");
-        pub const init_producer: Method<
-            super::super::InitProducerRequest,
-            super::super::InitProducerResponse,
-        > = Method::new("/kontiki.v1.Log/InitProducer");
-        pub const delete_records: Method<
-            super::super::DeleteRecordsRequest,
-            super::super::DeleteRecordsResponse,
-        > = Method::new("/kontiki.v1.Log/DeleteRecords");
+        pub const list_offsets: Method<super::super::ListOffsetsRequest, super::super::ListOffsetsResponse> =
+            Method::new("/kontiki.v1.Log/ListOffsets");
+        pub const init_producer: Method<super::super::InitProducerRequest, super::super::InitProducerResponse> =
+            Method::new("/kontiki.v1.Log/InitProducer");
+        pub const delete_records: Method<super::super::DeleteRecordsRequest, super::super::DeleteRecordsResponse> =
+            Method::new("/kontiki.v1.Log/DeleteRecords");
     }
 }
 /// Generated server implementations.
@@ -2026,7 +2101,7 @@ pub mod log_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with LogServer.
@@ -2037,7 +2112,10 @@ pub mod log_server {
         async fn metadata(
             &self,
             request: tonic::Request<super::MetadataRequest>,
-        ) -> std::result::Result<tonic::Response<super::MetadataResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::MetadataResponse>,
+            tonic::Status,
+        >;
         /// Appends records to one or more partitions. Partitions succeed or fail individually: check every
         /// result. Each result is for one batch, which is stored atomically.
         async fn produce(
@@ -2047,7 +2125,8 @@ pub mod log_server {
         /// Server streaming response type for the ProduceStream method.
         type ProduceStreamStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::ProduceResponse, tonic::Status>,
-            > + std::marker::Send
+            >
+            + std::marker::Send
             + 'static;
         /// Streaming version of Produce. Requests start in the order sent, and responses are sent in
         /// completion order (match them by `correlation_id`). Batches sent to one partition on one stream
@@ -2057,7 +2136,10 @@ pub mod log_server {
         async fn produce_stream(
             &self,
             request: tonic::Request<tonic::Streaming<super::ProduceRequest>>,
-        ) -> std::result::Result<tonic::Response<Self::ProduceStreamStream>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<Self::ProduceStreamStream>,
+            tonic::Status,
+        >;
         /// Reads records from one or more partitions, waiting up to `max_wait_ms` for `min_bytes`.
         /// Only records below the high watermark (stored durably by a quorum) are returned.
         ///
@@ -2074,7 +2156,8 @@ pub mod log_server {
         /// Server streaming response type for the FetchStream method.
         type FetchStreamStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::FetchStreamResponse, tonic::Status>,
-            > + std::marker::Send
+            >
+            + std::marker::Send
             + 'static;
         /// Streams records. The client opens partitions and grants credit in bytes; the server sends
         /// records as they arrive, within the credit (but always at least one batch while any credit is
@@ -2084,23 +2167,35 @@ pub mod log_server {
         async fn fetch_stream(
             &self,
             request: tonic::Request<tonic::Streaming<super::FetchStreamRequest>>,
-        ) -> std::result::Result<tonic::Response<Self::FetchStreamStream>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<Self::FetchStreamStream>,
+            tonic::Status,
+        >;
         /// Finds offsets: the earliest, the latest (the high watermark), or by timestamp.
         async fn list_offsets(
             &self,
             request: tonic::Request<super::ListOffsetsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListOffsetsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListOffsetsResponse>,
+            tonic::Status,
+        >;
         /// Allocates a producer id and epoch for idempotent producing. Given an existing id, increments
         /// its epoch, which fences the previous producer.
         async fn init_producer(
             &self,
             request: tonic::Request<super::InitProducerRequest>,
-        ) -> std::result::Result<tonic::Response<super::InitProducerResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::InitProducerResponse>,
+            tonic::Status,
+        >;
         /// Deletes all records of a partition below an offset.
         async fn delete_records(
             &self,
             request: tonic::Request<super::DeleteRecordsRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteRecordsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteRecordsResponse>,
+            tonic::Status,
+        >;
     }
     /// Produces and fetches records, and looks up offsets.
     ///
@@ -2148,7 +2243,10 @@ pub mod log_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -2227,18 +2325,24 @@ pub mod log_server {
                 "/kontiki.v1.Log/ProduceStream" => {
                     #[allow(non_camel_case_types)]
                     struct ProduceStreamSvc<T: Log>(pub Arc<T>);
-                    impl<T: Log> tonic::server::StreamingService<super::ProduceRequest> for ProduceStreamSvc<T> {
+                    impl<T: Log> tonic::server::StreamingService<super::ProduceRequest>
+                    for ProduceStreamSvc<T> {
                         type Response = super::ProduceResponse;
                         type ResponseStream = T::ProduceStreamStream;
-                        type Future =
-                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<tonic::Streaming<super::ProduceRequest>>,
+                            request: tonic::Request<
+                                tonic::Streaming<super::ProduceRequest>,
+                            >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Log>::produce_stream(&inner, request).await };
+                            let fut = async move {
+                                <T as Log>::produce_stream(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -2275,18 +2379,26 @@ pub mod log_server {
                 "/kontiki.v1.Log/FetchStream" => {
                     #[allow(non_camel_case_types)]
                     struct FetchStreamSvc<T: Log>(pub Arc<T>);
-                    impl<T: Log> tonic::server::StreamingService<super::FetchStreamRequest> for FetchStreamSvc<T> {
+                    impl<
+                        T: Log,
+                    > tonic::server::StreamingService<super::FetchStreamRequest>
+                    for FetchStreamSvc<T> {
                         type Response = super::FetchStreamResponse;
                         type ResponseStream = T::FetchStreamStream;
-                        type Future =
-                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<tonic::Streaming<super::FetchStreamRequest>>,
+                            request: tonic::Request<
+                                tonic::Streaming<super::FetchStreamRequest>,
+                            >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Log>::fetch_stream(&inner, request).await };
+                            let fut = async move {
+                                <T as Log>::fetch_stream(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -2336,16 +2448,25 @@ pub mod log_server {
                         })
                     })
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -2885,10 +3006,10 @@ pub mod events_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Appends and reads the events of an event store. Any node can handle any call.
     ///
     /// A store is a topic with one partition and the setting `event_store=true`. Each event belongs to a
@@ -2922,13 +3043,14 @@ pub mod events_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             EventsClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -2967,8 +3089,10 @@ pub mod events_client {
         pub async fn create_store(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateStoreRequest>,
-        ) -> std::result::Result<tonic::Response<super::CreateStoreResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::CreateStoreResponse>,
+            tonic::Status,
+        > {
             let request = methods::create_store.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -2986,8 +3110,10 @@ pub mod events_client {
         pub async fn append_batch(
             &mut self,
             request: impl tonic::IntoRequest<super::AppendBatchRequest>,
-        ) -> std::result::Result<tonic::Response<super::AppendBatchResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::AppendBatchResponse>,
+            tonic::Status,
+        > {
             let request = methods::append_batch.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -2995,8 +3121,10 @@ pub mod events_client {
         pub async fn read(
             &mut self,
             request: impl tonic::IntoRequest<super::ReadEventsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ReadEventsResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::ReadEventsResponse>,
+            tonic::Status,
+        > {
             let request = methods::read.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -3009,21 +3137,31 @@ pub mod events_client {
             tonic::Response<tonic::codec::Streaming<super::SubscribeEventsResponse>>,
             tonic::Status,
         > {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Events/Subscribe");
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Events/Subscribe",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Events", "Subscribe"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Events", "Subscribe"));
             self.inner.server_streaming(req, path, codec).await
         }
         /// Returns a stream's last revision and limits. A stream that does not exist is not an error.
         pub async fn describe_stream(
             &mut self,
             request: impl tonic::IntoRequest<super::DescribeStreamRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeStreamResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeStreamResponse>,
+            tonic::Status,
+        > {
             let request = methods::describe_stream.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -3031,8 +3169,10 @@ pub mod events_client {
         pub async fn alter_stream(
             &mut self,
             request: impl tonic::IntoRequest<super::AlterStreamRequest>,
-        ) -> std::result::Result<tonic::Response<super::AlterStreamResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::AlterStreamResponse>,
+            tonic::Status,
+        > {
             let request = methods::alter_stream.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -3040,8 +3180,10 @@ pub mod events_client {
         pub async fn delete_stream(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteStreamRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteStreamResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteStreamResponse>,
+            tonic::Status,
+        > {
             let request = methods::delete_stream.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -3050,30 +3192,20 @@ pub mod events_client {
     #[allow(non_upper_case_globals)]
     pub mod methods {
         use crate::unary::Method;
-        pub const create_store: Method<
-            super::super::CreateStoreRequest,
-            super::super::CreateStoreResponse,
-        > = Method::new("/kontiki.v1.Events/CreateStore");
+        pub const create_store: Method<super::super::CreateStoreRequest, super::super::CreateStoreResponse> =
+            Method::new("/kontiki.v1.Events/CreateStore");
         pub const append: Method<super::super::AppendRequest, super::super::AppendResponse> =
             Method::new("/kontiki.v1.Events/Append");
-        pub const append_batch: Method<
-            super::super::AppendBatchRequest,
-            super::super::AppendBatchResponse,
-        > = Method::new("/kontiki.v1.Events/AppendBatch");
+        pub const append_batch: Method<super::super::AppendBatchRequest, super::super::AppendBatchResponse> =
+            Method::new("/kontiki.v1.Events/AppendBatch");
         pub const read: Method<super::super::ReadEventsRequest, super::super::ReadEventsResponse> =
             Method::new("/kontiki.v1.Events/Read");
-        pub const describe_stream: Method<
-            super::super::DescribeStreamRequest,
-            super::super::DescribeStreamResponse,
-        > = Method::new("/kontiki.v1.Events/DescribeStream");
-        pub const alter_stream: Method<
-            super::super::AlterStreamRequest,
-            super::super::AlterStreamResponse,
-        > = Method::new("/kontiki.v1.Events/AlterStream");
-        pub const delete_stream: Method<
-            super::super::DeleteStreamRequest,
-            super::super::DeleteStreamResponse,
-        > = Method::new("/kontiki.v1.Events/DeleteStream");
+        pub const describe_stream: Method<super::super::DescribeStreamRequest, super::super::DescribeStreamResponse> =
+            Method::new("/kontiki.v1.Events/DescribeStream");
+        pub const alter_stream: Method<super::super::AlterStreamRequest, super::super::AlterStreamResponse> =
+            Method::new("/kontiki.v1.Events/AlterStream");
+        pub const delete_stream: Method<super::super::DeleteStreamRequest, super::super::DeleteStreamResponse> =
+            Method::new("/kontiki.v1.Events/DeleteStream");
     }
 }
 /// Generated server implementations.
@@ -3084,7 +3216,7 @@ pub mod events_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with EventsServer.
@@ -3094,7 +3226,10 @@ pub mod events_server {
         async fn create_store(
             &self,
             request: tonic::Request<super::CreateStoreRequest>,
-        ) -> std::result::Result<tonic::Response<super::CreateStoreResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::CreateStoreResponse>,
+            tonic::Status,
+        >;
         /// Appends events atomically, if all conditions hold. Otherwise it fails with CONFLICT (code 1130),
         /// and the message has the expected and actual values. If all events have ids, a retry is safe
         /// after any error.
@@ -3106,16 +3241,23 @@ pub mod events_server {
         async fn append_batch(
             &self,
             request: tonic::Request<super::AppendBatchRequest>,
-        ) -> std::result::Result<tonic::Response<super::AppendBatchResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::AppendBatchResponse>,
+            tonic::Status,
+        >;
         /// Returns one page of events. It includes every append that was acknowledged before the call.
         async fn read(
             &self,
             request: tonic::Request<super::ReadEventsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ReadEventsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ReadEventsResponse>,
+            tonic::Status,
+        >;
         /// Server streaming response type for the Subscribe method.
         type SubscribeStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::SubscribeEventsResponse, tonic::Status>,
-            > + std::marker::Send
+            >
+            + std::marker::Send
             + 'static;
         /// Returns stored events, then new ones as they are appended. A slow client is slowed down, never
         /// dropped. After an error, subscribe again with the last `next` and `live_from`.
@@ -3127,17 +3269,26 @@ pub mod events_server {
         async fn describe_stream(
             &self,
             request: tonic::Request<super::DescribeStreamRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeStreamResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeStreamResponse>,
+            tonic::Status,
+        >;
         /// Changes the limits of a stream, which need not exist yet.
         async fn alter_stream(
             &self,
             request: tonic::Request<super::AlterStreamRequest>,
-        ) -> std::result::Result<tonic::Response<super::AlterStreamResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::AlterStreamResponse>,
+            tonic::Status,
+        >;
         /// Deletes a stream's events.
         async fn delete_stream(
             &self,
             request: tonic::Request<super::DeleteStreamRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteStreamResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteStreamResponse>,
+            tonic::Status,
+        >;
     }
     /// Appends and reads the events of an event store. Any node can handle any call.
     ///
@@ -3166,7 +3317,10 @@ pub mod events_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -3261,21 +3415,25 @@ pub mod events_server {
                 "/kontiki.v1.Events/Subscribe" => {
                     #[allow(non_camel_case_types)]
                     struct SubscribeSvc<T: Events>(pub Arc<T>);
-                    impl<T: Events>
-                        tonic::server::ServerStreamingService<super::SubscribeEventsRequest>
-                        for SubscribeSvc<T>
-                    {
+                    impl<
+                        T: Events,
+                    > tonic::server::ServerStreamingService<
+                        super::SubscribeEventsRequest,
+                    > for SubscribeSvc<T> {
                         type Response = super::SubscribeEventsResponse;
                         type ResponseStream = T::SubscribeStream;
-                        type Future =
-                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::SubscribeEventsRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Events>::subscribe(&inner, request).await };
+                            let fut = async move {
+                                <T as Events>::subscribe(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -3304,8 +3462,7 @@ pub mod events_server {
                 "/kontiki.v1.Events/DescribeStream" => {
                     server.serve(req, decode::<super::DescribeStreamRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Events>::describe_stream(&inner, typed_request(request));
+                            let call = <T as Events>::describe_stream(&inner, typed_request(request));
                             erased_response(call.await)
                         })
                     })
@@ -3326,16 +3483,25 @@ pub mod events_server {
                         })
                     })
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -3648,10 +3814,10 @@ pub mod pub_sub_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Subscriptions deliver the records of all topics whose names match a pattern, with an optional
     /// content filter. The filter is evaluated on the node that stores the records, so non-matching
     /// records are not transferred. Every subscription receives every matching record; use a queue to
@@ -3686,13 +3852,14 @@ pub mod pub_sub_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             PubSubClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -3735,13 +3902,21 @@ pub mod pub_sub_client {
             tonic::Response<tonic::codec::Streaming<super::SubscribeResponse>>,
             tonic::Status,
         > {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/kontiki.v1.PubSub/Subscribe");
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.PubSub/Subscribe",
+            );
             let mut req = request.into_streaming_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.PubSub", "Subscribe"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.PubSub", "Subscribe"));
             self.inner.streaming(req, path, codec).await
         }
         /// Creates a durable subscription. It receives all records written to matching topics after the
@@ -3749,8 +3924,10 @@ pub mod pub_sub_client {
         pub async fn create_subscription(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateSubscriptionRequest>,
-        ) -> std::result::Result<tonic::Response<super::CreateSubscriptionResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::CreateSubscriptionResponse>,
+            tonic::Status,
+        > {
             let request = methods::create_subscription.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -3758,8 +3935,10 @@ pub mod pub_sub_client {
         pub async fn delete_subscription(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteSubscriptionRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteSubscriptionResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteSubscriptionResponse>,
+            tonic::Status,
+        > {
             let request = methods::delete_subscription.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -3768,8 +3947,10 @@ pub mod pub_sub_client {
         pub async fn list_subscriptions(
             &mut self,
             request: impl tonic::IntoRequest<super::ListSubscriptionsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListSubscriptionsResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::ListSubscriptionsResponse>,
+            tonic::Status,
+        > {
             let request = methods::list_subscriptions.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -3778,18 +3959,12 @@ pub mod pub_sub_client {
     #[allow(non_upper_case_globals)]
     pub mod methods {
         use crate::unary::Method;
-        pub const create_subscription: Method<
-            super::super::CreateSubscriptionRequest,
-            super::super::CreateSubscriptionResponse,
-        > = Method::new("/kontiki.v1.PubSub/CreateSubscription");
-        pub const delete_subscription: Method<
-            super::super::DeleteSubscriptionRequest,
-            super::super::DeleteSubscriptionResponse,
-        > = Method::new("/kontiki.v1.PubSub/DeleteSubscription");
-        pub const list_subscriptions: Method<
-            super::super::ListSubscriptionsRequest,
-            super::super::ListSubscriptionsResponse,
-        > = Method::new("/kontiki.v1.PubSub/ListSubscriptions");
+        pub const create_subscription: Method<super::super::CreateSubscriptionRequest, super::super::CreateSubscriptionResponse> =
+            Method::new("/kontiki.v1.PubSub/CreateSubscription");
+        pub const delete_subscription: Method<super::super::DeleteSubscriptionRequest, super::super::DeleteSubscriptionResponse> =
+            Method::new("/kontiki.v1.PubSub/DeleteSubscription");
+        pub const list_subscriptions: Method<super::super::ListSubscriptionsRequest, super::super::ListSubscriptionsResponse> =
+            Method::new("/kontiki.v1.PubSub/ListSubscriptions");
     }
 }
 /// Generated server implementations.
@@ -3800,7 +3975,7 @@ pub mod pub_sub_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with PubSubServer.
@@ -3809,7 +3984,8 @@ pub mod pub_sub_server {
         /// Server streaming response type for the Subscribe method.
         type SubscribeStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::SubscribeResponse, tonic::Status>,
-            > + std::marker::Send
+            >
+            + std::marker::Send
             + 'static;
         /// Opens a subscription. The first responses carry its start position in each partition.
         async fn subscribe(
@@ -3821,18 +3997,27 @@ pub mod pub_sub_server {
         async fn create_subscription(
             &self,
             request: tonic::Request<super::CreateSubscriptionRequest>,
-        ) -> std::result::Result<tonic::Response<super::CreateSubscriptionResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::CreateSubscriptionResponse>,
+            tonic::Status,
+        >;
         /// Deletes a durable subscription and its positions. An attached consumer is notified.
         async fn delete_subscription(
             &self,
             request: tonic::Request<super::DeleteSubscriptionRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteSubscriptionResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteSubscriptionResponse>,
+            tonic::Status,
+        >;
         /// Lists durable subscriptions, with pagination, and the active subscriptions of all responding
         /// nodes.
         async fn list_subscriptions(
             &self,
             request: tonic::Request<super::ListSubscriptionsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListSubscriptionsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListSubscriptionsResponse>,
+            tonic::Status,
+        >;
     }
     /// Subscriptions deliver the records of all topics whose names match a pattern, with an optional
     /// content filter. The filter is evaluated on the node that stores the records, so non-matching
@@ -3862,7 +4047,10 @@ pub mod pub_sub_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -3925,18 +4113,26 @@ pub mod pub_sub_server {
                 "/kontiki.v1.PubSub/Subscribe" => {
                     #[allow(non_camel_case_types)]
                     struct SubscribeSvc<T: PubSub>(pub Arc<T>);
-                    impl<T: PubSub> tonic::server::StreamingService<super::SubscribeRequest> for SubscribeSvc<T> {
+                    impl<
+                        T: PubSub,
+                    > tonic::server::StreamingService<super::SubscribeRequest>
+                    for SubscribeSvc<T> {
                         type Response = super::SubscribeResponse;
                         type ResponseStream = T::SubscribeStream;
-                        type Future =
-                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<tonic::Streaming<super::SubscribeRequest>>,
+                            request: tonic::Request<
+                                tonic::Streaming<super::SubscribeRequest>,
+                            >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as PubSub>::subscribe(&inner, request).await };
+                            let fut = async move {
+                                <T as PubSub>::subscribe(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -3962,49 +4158,49 @@ pub mod pub_sub_server {
                     };
                     Box::pin(fut)
                 }
-                "/kontiki.v1.PubSub/CreateSubscription" => server.serve(
-                    req,
-                    decode::<super::CreateSubscriptionRequest>,
-                    |inner, request| {
+                "/kontiki.v1.PubSub/CreateSubscription" => {
+                    server.serve(req, decode::<super::CreateSubscriptionRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as PubSub>::create_subscription(&inner, typed_request(request));
+                            let call = <T as PubSub>::create_subscription(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
-                "/kontiki.v1.PubSub/DeleteSubscription" => server.serve(
-                    req,
-                    decode::<super::DeleteSubscriptionRequest>,
-                    |inner, request| {
+                    })
+                }
+                "/kontiki.v1.PubSub/DeleteSubscription" => {
+                    server.serve(req, decode::<super::DeleteSubscriptionRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as PubSub>::delete_subscription(&inner, typed_request(request));
+                            let call = <T as PubSub>::delete_subscription(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
-                "/kontiki.v1.PubSub/ListSubscriptions" => server.serve(
-                    req,
-                    decode::<super::ListSubscriptionsRequest>,
-                    |inner, request| {
+                    })
+                }
+                "/kontiki.v1.PubSub/ListSubscriptions" => {
+                    server.serve(req, decode::<super::ListSubscriptionsRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as PubSub>::list_subscriptions(&inner, typed_request(request));
+                            let call = <T as PubSub>::list_subscriptions(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                    })
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -4181,8 +4377,10 @@ pub struct CreateQueueRequest {
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
     #[prost(map = "string, string", tag = "2")]
-    pub settings:
-        ::std::collections::HashMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
+    pub settings: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
     /// Validate the request without creating the queue.
     #[prost(bool, tag = "3")]
     pub validate_only: bool,
@@ -4203,8 +4401,10 @@ pub struct AlterQueueRequest {
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
     #[prost(map = "string, string", tag = "2")]
-    pub set:
-        ::std::collections::HashMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
+    pub set: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
     /// Names of settings to reset to their defaults.
     #[prost(string, repeated, tag = "3")]
     pub reset: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
@@ -4215,8 +4415,10 @@ pub struct AlterQueueRequest {
 pub struct AlterQueueResponse {
     /// All settings after the change.
     #[prost(map = "string, string", tag = "1")]
-    pub settings:
-        ::std::collections::HashMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
+    pub settings: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DescribeQueueRequest {
@@ -4230,8 +4432,10 @@ pub struct DescribeQueueResponse {
     #[prost(uint64, tag = "2")]
     pub queue_id: u64,
     #[prost(map = "string, string", tag = "3")]
-    pub settings:
-        ::std::collections::HashMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
+    pub settings: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
     /// Version of the settings: starts at 1 and increases with each change.
     #[prost(uint64, tag = "4")]
     pub settings_version: u64,
@@ -4378,8 +4582,10 @@ pub struct RedriveRequest {
     /// Headers to set on moved messages, replacing any with the same name. At most 64, and at most 16
     /// KiB together with `remove_headers`. Names that start with "kontiki." are reserved.
     #[prost(map = "string, bytes", tag = "8")]
-    pub set_headers:
-        ::std::collections::HashMap<::prost::alloc::string::String, ::prost::bytes::Bytes>,
+    pub set_headers: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::bytes::Bytes,
+    >,
     /// Names of headers to remove from moved messages, at most 64. Of the reserved headers, only those
     /// that start with "kontiki.dlq." can be removed.
     #[prost(string, repeated, tag = "9")]
@@ -4768,7 +4974,17 @@ pub mod peek_response {
         #[prost(enumeration = "Standing", tag = "2")]
         pub standing: i32,
     }
-    #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
     #[repr(i32)]
     pub enum Standing {
         Unspecified = 0,
@@ -4993,10 +5209,10 @@ pub mod queue_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Queues deliver each message to one consumer at a time, until it is settled.
     ///
     /// A received message is leased: no other consumer receives it until the lease expires. The consumer
@@ -5030,13 +5246,14 @@ pub mod queue_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             QueueClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -5075,8 +5292,10 @@ pub mod queue_client {
         pub async fn create_queue(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateQueueRequest>,
-        ) -> std::result::Result<tonic::Response<super::CreateQueueResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::CreateQueueResponse>,
+            tonic::Status,
+        > {
             let request = methods::create_queue.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -5084,8 +5303,10 @@ pub mod queue_client {
         pub async fn alter_queue(
             &mut self,
             request: impl tonic::IntoRequest<super::AlterQueueRequest>,
-        ) -> std::result::Result<tonic::Response<super::AlterQueueResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::AlterQueueResponse>,
+            tonic::Status,
+        > {
             let request = methods::alter_queue.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -5093,8 +5314,10 @@ pub mod queue_client {
         pub async fn describe_queue(
             &mut self,
             request: impl tonic::IntoRequest<super::DescribeQueueRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeQueueResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeQueueResponse>,
+            tonic::Status,
+        > {
             let request = methods::describe_queue.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -5102,8 +5325,10 @@ pub mod queue_client {
         pub async fn list_queues(
             &mut self,
             request: impl tonic::IntoRequest<super::ListQueuesRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListQueuesResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::ListQueuesResponse>,
+            tonic::Status,
+        > {
             let request = methods::list_queues.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -5111,8 +5336,10 @@ pub mod queue_client {
         pub async fn delete_queue(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteQueueRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteQueueResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteQueueResponse>,
+            tonic::Status,
+        > {
             let request = methods::delete_queue.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -5122,8 +5349,10 @@ pub mod queue_client {
         pub async fn purge_queue(
             &mut self,
             request: impl tonic::IntoRequest<super::PurgeQueueRequest>,
-        ) -> std::result::Result<tonic::Response<super::PurgeQueueResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::PurgeQueueResponse>,
+            tonic::Status,
+        > {
             let request = methods::purge_queue.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -5138,9 +5367,14 @@ pub mod queue_client {
             tonic::Response<tonic::codec::Streaming<super::RedriveProgress>>,
             tonic::Status,
         > {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = crate::codec::Codec::default();
             let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Queue/Redrive");
             let mut req = request.into_request();
@@ -5152,8 +5386,10 @@ pub mod queue_client {
         pub async fn start_redrive(
             &mut self,
             request: impl tonic::IntoRequest<super::RedriveRequest>,
-        ) -> std::result::Result<tonic::Response<super::StartRedriveResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::StartRedriveResponse>,
+            tonic::Status,
+        > {
             let request = methods::start_redrive.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -5161,8 +5397,10 @@ pub mod queue_client {
         pub async fn list_redrives(
             &mut self,
             request: impl tonic::IntoRequest<super::ListRedrivesRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListRedrivesResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::ListRedrivesResponse>,
+            tonic::Status,
+        > {
             let request = methods::list_redrives.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -5171,8 +5409,10 @@ pub mod queue_client {
         pub async fn describe_redrive(
             &mut self,
             request: impl tonic::IntoRequest<super::DescribeRedriveRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeRedriveResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeRedriveResponse>,
+            tonic::Status,
+        > {
             let request = methods::describe_redrive.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -5181,8 +5421,10 @@ pub mod queue_client {
         pub async fn cancel_redrive(
             &mut self,
             request: impl tonic::IntoRequest<super::CancelRedriveRequest>,
-        ) -> std::result::Result<tonic::Response<super::CancelRedriveResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::CancelRedriveResponse>,
+            tonic::Status,
+        > {
             let request = methods::cancel_redrive.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -5206,13 +5448,21 @@ pub mod queue_client {
             tonic::Response<tonic::codec::Streaming<super::SendStreamResponse>>,
             tonic::Status,
         > {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Queue/SendStream");
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Queue/SendStream",
+            );
             let mut req = request.into_streaming_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Queue", "SendStream"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Queue", "SendStream"));
             self.inner.streaming(req, path, codec).await
         }
         /// Receives messages, waiting up to `wait_ms` for the first one. A failed call leases nothing,
@@ -5223,7 +5473,10 @@ pub mod queue_client {
         pub async fn receive(
             &mut self,
             request: impl tonic::IntoRequest<super::ReceiveRequest>,
-        ) -> std::result::Result<tonic::Response<super::ReceiveResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ReceiveResponse>,
+            tonic::Status,
+        > {
             let request = methods::receive.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -5233,7 +5486,10 @@ pub mod queue_client {
         pub async fn receive_attempt(
             &mut self,
             request: impl tonic::IntoRequest<super::ReceiveAttemptRequest>,
-        ) -> std::result::Result<tonic::Response<super::ReceiveResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ReceiveResponse>,
+            tonic::Status,
+        > {
             let request = methods::receive_attempt.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -5244,18 +5500,28 @@ pub mod queue_client {
         /// which suits long jobs better.
         pub async fn streaming_receive(
             &mut self,
-            request: impl tonic::IntoStreamingRequest<Message = super::StreamingReceiveRequest>,
+            request: impl tonic::IntoStreamingRequest<
+                Message = super::StreamingReceiveRequest,
+            >,
         ) -> std::result::Result<
             tonic::Response<tonic::codec::Streaming<super::StreamingReceiveResponse>>,
             tonic::Status,
         > {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Queue/StreamingReceive");
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Queue/StreamingReceive",
+            );
             let mut req = request.into_streaming_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Queue", "StreamingReceive"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Queue", "StreamingReceive"));
             self.inner.streaming(req, path, codec).await
         }
         /// The next four calls each apply to at most 1,000 leased messages of one queue. Messages succeed
@@ -5306,58 +5572,34 @@ pub mod queue_client {
     #[allow(non_upper_case_globals)]
     pub mod methods {
         use crate::unary::Method;
-        pub const create_queue: Method<
-            super::super::CreateQueueRequest,
-            super::super::CreateQueueResponse,
-        > = Method::new("/kontiki.v1.Queue/CreateQueue");
-        pub const alter_queue: Method<
-            super::super::AlterQueueRequest,
-            super::super::AlterQueueResponse,
-        > = Method::new("/kontiki.v1.Queue/AlterQueue");
-        pub const describe_queue: Method<
-            super::super::DescribeQueueRequest,
-            super::super::DescribeQueueResponse,
-        > = Method::new("/kontiki.v1.Queue/DescribeQueue");
-        pub const list_queues: Method<
-            super::super::ListQueuesRequest,
-            super::super::ListQueuesResponse,
-        > = Method::new("/kontiki.v1.Queue/ListQueues");
-        pub const delete_queue: Method<
-            super::super::DeleteQueueRequest,
-            super::super::DeleteQueueResponse,
-        > = Method::new("/kontiki.v1.Queue/DeleteQueue");
-        pub const purge_queue: Method<
-            super::super::PurgeQueueRequest,
-            super::super::PurgeQueueResponse,
-        > = Method::new("/kontiki.v1.Queue/PurgeQueue");
-        pub const start_redrive: Method<
-            super::super::RedriveRequest,
-            super::super::StartRedriveResponse,
-        > = Method::new("/kontiki.v1.Queue/StartRedrive");
-        pub const list_redrives: Method<
-            super::super::ListRedrivesRequest,
-            super::super::ListRedrivesResponse,
-        > = Method::new("/kontiki.v1.Queue/ListRedrives");
-        pub const describe_redrive: Method<
-            super::super::DescribeRedriveRequest,
-            super::super::DescribeRedriveResponse,
-        > = Method::new("/kontiki.v1.Queue/DescribeRedrive");
-        pub const cancel_redrive: Method<
-            super::super::CancelRedriveRequest,
-            super::super::CancelRedriveResponse,
-        > = Method::new("/kontiki.v1.Queue/CancelRedrive");
+        pub const create_queue: Method<super::super::CreateQueueRequest, super::super::CreateQueueResponse> =
+            Method::new("/kontiki.v1.Queue/CreateQueue");
+        pub const alter_queue: Method<super::super::AlterQueueRequest, super::super::AlterQueueResponse> =
+            Method::new("/kontiki.v1.Queue/AlterQueue");
+        pub const describe_queue: Method<super::super::DescribeQueueRequest, super::super::DescribeQueueResponse> =
+            Method::new("/kontiki.v1.Queue/DescribeQueue");
+        pub const list_queues: Method<super::super::ListQueuesRequest, super::super::ListQueuesResponse> =
+            Method::new("/kontiki.v1.Queue/ListQueues");
+        pub const delete_queue: Method<super::super::DeleteQueueRequest, super::super::DeleteQueueResponse> =
+            Method::new("/kontiki.v1.Queue/DeleteQueue");
+        pub const purge_queue: Method<super::super::PurgeQueueRequest, super::super::PurgeQueueResponse> =
+            Method::new("/kontiki.v1.Queue/PurgeQueue");
+        pub const start_redrive: Method<super::super::RedriveRequest, super::super::StartRedriveResponse> =
+            Method::new("/kontiki.v1.Queue/StartRedrive");
+        pub const list_redrives: Method<super::super::ListRedrivesRequest, super::super::ListRedrivesResponse> =
+            Method::new("/kontiki.v1.Queue/ListRedrives");
+        pub const describe_redrive: Method<super::super::DescribeRedriveRequest, super::super::DescribeRedriveResponse> =
+            Method::new("/kontiki.v1.Queue/DescribeRedrive");
+        pub const cancel_redrive: Method<super::super::CancelRedriveRequest, super::super::CancelRedriveResponse> =
+            Method::new("/kontiki.v1.Queue/CancelRedrive");
         pub const send: Method<super::super::SendRequest, super::super::SendResponse> =
             Method::new("/kontiki.v1.Queue/Send");
         pub const receive: Method<super::super::ReceiveRequest, super::super::ReceiveResponse> =
             Method::new("/kontiki.v1.Queue/Receive");
-        pub const receive_attempt: Method<
-            super::super::ReceiveAttemptRequest,
-            super::super::ReceiveResponse,
-        > = Method::new("/kontiki.v1.Queue/ReceiveAttempt");
-        pub const acknowledge: Method<
-            super::super::AcknowledgeRequest,
-            super::super::SettleResponse,
-        > = Method::new("/kontiki.v1.Queue/Acknowledge");
+        pub const receive_attempt: Method<super::super::ReceiveAttemptRequest, super::super::ReceiveResponse> =
+            Method::new("/kontiki.v1.Queue/ReceiveAttempt");
+        pub const acknowledge: Method<super::super::AcknowledgeRequest, super::super::SettleResponse> =
+            Method::new("/kontiki.v1.Queue/Acknowledge");
         pub const release: Method<super::super::ReleaseRequest, super::super::SettleResponse> =
             Method::new("/kontiki.v1.Queue/Release");
         pub const reject: Method<super::super::RejectRequest, super::super::SettleResponse> =
@@ -5376,7 +5618,7 @@ pub mod queue_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with QueueServer.
@@ -5386,38 +5628,57 @@ pub mod queue_server {
         async fn create_queue(
             &self,
             request: tonic::Request<super::CreateQueueRequest>,
-        ) -> std::result::Result<tonic::Response<super::CreateQueueResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::CreateQueueResponse>,
+            tonic::Status,
+        >;
         /// Changes a queue's settings. `fifo` cannot be changed, and `priority_max` can only be raised.
         async fn alter_queue(
             &self,
             request: tonic::Request<super::AlterQueueRequest>,
-        ) -> std::result::Result<tonic::Response<super::AlterQueueResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::AlterQueueResponse>,
+            tonic::Status,
+        >;
         /// Returns a queue's settings and statistics.
         async fn describe_queue(
             &self,
             request: tonic::Request<super::DescribeQueueRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeQueueResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeQueueResponse>,
+            tonic::Status,
+        >;
         /// Lists queues in name order, with pagination.
         async fn list_queues(
             &self,
             request: tonic::Request<super::ListQueuesRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListQueuesResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListQueuesResponse>,
+            tonic::Status,
+        >;
         /// Deletes a queue and its messages. The name can be reused immediately.
         async fn delete_queue(
             &self,
             request: tonic::Request<super::DeleteQueueRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteQueueResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteQueueResponse>,
+            tonic::Status,
+        >;
         /// Removes all messages that are available or scheduled when the call arrives. Leased messages are
         /// kept, unless the queue has purge_scope=all.
         /// From feature level 9 on, it also removes dead letters whose target is missing or full.
         async fn purge_queue(
             &self,
             request: tonic::Request<super::PurgeQueueRequest>,
-        ) -> std::result::Result<tonic::Response<super::PurgeQueueResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::PurgeQueueResponse>,
+            tonic::Status,
+        >;
         /// Server streaming response type for the Redrive method.
         type RedriveStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::RedriveProgress, tonic::Status>,
-            > + std::marker::Send
+            >
+            + std::marker::Send
             + 'static;
         /// Moves messages from a queue (typically a dead-letter queue) to another queue, or back to their
         /// source queues. Streams progress until it completes. Canceling the call cancels the redrive;
@@ -5432,24 +5693,36 @@ pub mod queue_server {
         async fn start_redrive(
             &self,
             request: tonic::Request<super::RedriveRequest>,
-        ) -> std::result::Result<tonic::Response<super::StartRedriveResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::StartRedriveResponse>,
+            tonic::Status,
+        >;
         /// Lists the last ten redrives of a queue, newest first.
         async fn list_redrives(
             &self,
             request: tonic::Request<super::ListRedrivesRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListRedrivesResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListRedrivesResponse>,
+            tonic::Status,
+        >;
         /// Describes a redrive. Fails with NOT_FOUND (code 1023) if it does not exist or is no longer
         /// retained.
         async fn describe_redrive(
             &self,
             request: tonic::Request<super::DescribeRedriveRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeRedriveResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeRedriveResponse>,
+            tonic::Status,
+        >;
         /// Cancels a running redrive: its status becomes CANCELLING and then CANCELLED. Messages already
         /// moved are not moved back.
         async fn cancel_redrive(
             &self,
             request: tonic::Request<super::CancelRedriveRequest>,
-        ) -> std::result::Result<tonic::Response<super::CancelRedriveResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::CancelRedriveResponse>,
+            tonic::Status,
+        >;
         /// Sends messages to one queue, atomically: all are stored or none. Returns when a quorum has them
         /// on disk.
         async fn send(
@@ -5459,7 +5732,8 @@ pub mod queue_server {
         /// Server streaming response type for the SendStream method.
         type SendStreamStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::SendStreamResponse, tonic::Status>,
-            > + std::marker::Send
+            >
+            + std::marker::Send
             + 'static;
         /// Streaming version of Send. Requests start in the order sent, and responses are sent in
         /// completion order (match them by `correlation_id`). Messages sent to one queue on one stream are
@@ -5487,8 +5761,12 @@ pub mod queue_server {
         ) -> std::result::Result<tonic::Response<super::ReceiveResponse>, tonic::Status>;
         /// Server streaming response type for the StreamingReceive method.
         type StreamingReceiveStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::StreamingReceiveResponse, tonic::Status>,
-            > + std::marker::Send
+                Item = std::result::Result<
+                    super::StreamingReceiveResponse,
+                    tonic::Status,
+                >,
+            >
+            + std::marker::Send
             + 'static;
         /// Streams messages. The client grants credit (a number of messages) and settles messages on the
         /// same stream. When the stream ends, unsettled messages are released immediately. They count as
@@ -5498,7 +5776,10 @@ pub mod queue_server {
         async fn streaming_receive(
             &self,
             request: tonic::Request<tonic::Streaming<super::StreamingReceiveRequest>>,
-        ) -> std::result::Result<tonic::Response<Self::StreamingReceiveStream>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<Self::StreamingReceiveStream>,
+            tonic::Status,
+        >;
         /// The next four calls each apply to at most 1,000 leased messages of one queue. Messages succeed
         /// or fail individually: check every result.
         ///
@@ -5555,7 +5836,10 @@ pub mod queue_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -5666,17 +5950,24 @@ pub mod queue_server {
                 "/kontiki.v1.Queue/Redrive" => {
                     #[allow(non_camel_case_types)]
                     struct RedriveSvc<T: Queue>(pub Arc<T>);
-                    impl<T: Queue> tonic::server::ServerStreamingService<super::RedriveRequest> for RedriveSvc<T> {
+                    impl<
+                        T: Queue,
+                    > tonic::server::ServerStreamingService<super::RedriveRequest>
+                    for RedriveSvc<T> {
                         type Response = super::RedriveProgress;
                         type ResponseStream = T::RedriveStream;
-                        type Future =
-                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::RedriveRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Queue>::redrive(&inner, request).await };
+                            let fut = async move {
+                                <T as Queue>::redrive(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -5721,8 +6012,7 @@ pub mod queue_server {
                 "/kontiki.v1.Queue/DescribeRedrive" => {
                     server.serve(req, decode::<super::DescribeRedriveRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Queue>::describe_redrive(&inner, typed_request(request));
+                            let call = <T as Queue>::describe_redrive(&inner, typed_request(request));
                             erased_response(call.await)
                         })
                     })
@@ -5746,18 +6036,22 @@ pub mod queue_server {
                 "/kontiki.v1.Queue/SendStream" => {
                     #[allow(non_camel_case_types)]
                     struct SendStreamSvc<T: Queue>(pub Arc<T>);
-                    impl<T: Queue> tonic::server::StreamingService<super::SendRequest> for SendStreamSvc<T> {
+                    impl<T: Queue> tonic::server::StreamingService<super::SendRequest>
+                    for SendStreamSvc<T> {
                         type Response = super::SendStreamResponse;
                         type ResponseStream = T::SendStreamStream;
-                        type Future =
-                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<tonic::Streaming<super::SendRequest>>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as Queue>::send_stream(&inner, request).await };
+                            let fut = async move {
+                                <T as Queue>::send_stream(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -5794,8 +6088,7 @@ pub mod queue_server {
                 "/kontiki.v1.Queue/ReceiveAttempt" => {
                     server.serve(req, decode::<super::ReceiveAttemptRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Queue>::receive_attempt(&inner, typed_request(request));
+                            let call = <T as Queue>::receive_attempt(&inner, typed_request(request));
                             erased_response(call.await)
                         })
                     })
@@ -5803,13 +6096,16 @@ pub mod queue_server {
                 "/kontiki.v1.Queue/StreamingReceive" => {
                     #[allow(non_camel_case_types)]
                     struct StreamingReceiveSvc<T: Queue>(pub Arc<T>);
-                    impl<T: Queue> tonic::server::StreamingService<super::StreamingReceiveRequest>
-                        for StreamingReceiveSvc<T>
-                    {
+                    impl<
+                        T: Queue,
+                    > tonic::server::StreamingService<super::StreamingReceiveRequest>
+                    for StreamingReceiveSvc<T> {
                         type Response = super::StreamingReceiveResponse;
                         type ResponseStream = T::StreamingReceiveStream;
-                        type Future =
-                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<
@@ -5885,16 +6181,25 @@ pub mod queue_server {
                         })
                     })
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -6042,7 +6347,17 @@ pub mod binding {
         #[prost(bytes = "bytes", optional, tag = "2")]
         pub value: ::core::option::Option<::prost::bytes::Bytes>,
     }
-    #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
     #[repr(i32)]
     pub enum PatternSyntax {
         /// AMQP syntax: `*` matches one word, `#` zero or more words.
@@ -6282,10 +6597,10 @@ pub mod exchanges_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Exchanges route messages to queues. A message is published to an exchange with a routing key and
     /// headers, and is copied to every queue with a matching binding. A queue receives each message
     /// once, even if several routes match. Any node can handle any call.
@@ -6320,13 +6635,14 @@ pub mod exchanges_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             ExchangesClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -6366,8 +6682,10 @@ pub mod exchanges_client {
         pub async fn create_exchange(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateExchangeRequest>,
-        ) -> std::result::Result<tonic::Response<super::CreateExchangeResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::CreateExchangeResponse>,
+            tonic::Status,
+        > {
             let request = methods::create_exchange.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -6375,8 +6693,10 @@ pub mod exchanges_client {
         pub async fn delete_exchange(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteExchangeRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteExchangeResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteExchangeResponse>,
+            tonic::Status,
+        > {
             let request = methods::delete_exchange.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -6384,8 +6704,10 @@ pub mod exchanges_client {
         pub async fn list_exchanges(
             &mut self,
             request: impl tonic::IntoRequest<super::ListExchangesRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListExchangesResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::ListExchangesResponse>,
+            tonic::Status,
+        > {
             let request = methods::list_exchanges.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -6393,8 +6715,10 @@ pub mod exchanges_client {
         pub async fn describe_exchange(
             &mut self,
             request: impl tonic::IntoRequest<super::DescribeExchangeRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeExchangeResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeExchangeResponse>,
+            tonic::Status,
+        > {
             let request = methods::describe_exchange.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -6420,8 +6744,10 @@ pub mod exchanges_client {
         pub async fn list_bindings(
             &mut self,
             request: impl tonic::IntoRequest<super::ListBindingsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListBindingsResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::ListBindingsResponse>,
+            tonic::Status,
+        > {
             let request = methods::list_bindings.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -6430,7 +6756,10 @@ pub mod exchanges_client {
         pub async fn publish(
             &mut self,
             request: impl tonic::IntoRequest<super::PublishRequest>,
-        ) -> std::result::Result<tonic::Response<super::PublishResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::PublishResponse>,
+            tonic::Status,
+        > {
             let request = methods::publish.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -6446,13 +6775,21 @@ pub mod exchanges_client {
             tonic::Response<tonic::codec::Streaming<super::PublishStreamResponse>>,
             tonic::Status,
         > {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = crate::codec::Codec::default();
-            let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Exchanges/PublishStream");
+            let path = http::uri::PathAndQuery::from_static(
+                "/kontiki.v1.Exchanges/PublishStream",
+            );
             let mut req = request.into_streaming_request();
-            req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Exchanges", "PublishStream"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("kontiki.v1.Exchanges", "PublishStream"));
             self.inner.streaming(req, path, codec).await
         }
     }
@@ -6460,30 +6797,20 @@ pub mod exchanges_client {
     #[allow(non_upper_case_globals)]
     pub mod methods {
         use crate::unary::Method;
-        pub const create_exchange: Method<
-            super::super::CreateExchangeRequest,
-            super::super::CreateExchangeResponse,
-        > = Method::new("/kontiki.v1.Exchanges/CreateExchange");
-        pub const delete_exchange: Method<
-            super::super::DeleteExchangeRequest,
-            super::super::DeleteExchangeResponse,
-        > = Method::new("/kontiki.v1.Exchanges/DeleteExchange");
-        pub const list_exchanges: Method<
-            super::super::ListExchangesRequest,
-            super::super::ListExchangesResponse,
-        > = Method::new("/kontiki.v1.Exchanges/ListExchanges");
-        pub const describe_exchange: Method<
-            super::super::DescribeExchangeRequest,
-            super::super::DescribeExchangeResponse,
-        > = Method::new("/kontiki.v1.Exchanges/DescribeExchange");
+        pub const create_exchange: Method<super::super::CreateExchangeRequest, super::super::CreateExchangeResponse> =
+            Method::new("/kontiki.v1.Exchanges/CreateExchange");
+        pub const delete_exchange: Method<super::super::DeleteExchangeRequest, super::super::DeleteExchangeResponse> =
+            Method::new("/kontiki.v1.Exchanges/DeleteExchange");
+        pub const list_exchanges: Method<super::super::ListExchangesRequest, super::super::ListExchangesResponse> =
+            Method::new("/kontiki.v1.Exchanges/ListExchanges");
+        pub const describe_exchange: Method<super::super::DescribeExchangeRequest, super::super::DescribeExchangeResponse> =
+            Method::new("/kontiki.v1.Exchanges/DescribeExchange");
         pub const bind: Method<super::super::BindRequest, super::super::BindResponse> =
             Method::new("/kontiki.v1.Exchanges/Bind");
         pub const unbind: Method<super::super::UnbindRequest, super::super::UnbindResponse> =
             Method::new("/kontiki.v1.Exchanges/Unbind");
-        pub const list_bindings: Method<
-            super::super::ListBindingsRequest,
-            super::super::ListBindingsResponse,
-        > = Method::new("/kontiki.v1.Exchanges/ListBindings");
+        pub const list_bindings: Method<super::super::ListBindingsRequest, super::super::ListBindingsResponse> =
+            Method::new("/kontiki.v1.Exchanges/ListBindings");
         pub const publish: Method<super::super::PublishRequest, super::super::PublishResponse> =
             Method::new("/kontiki.v1.Exchanges/Publish");
     }
@@ -6496,7 +6823,7 @@ pub mod exchanges_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with ExchangesServer.
@@ -6507,22 +6834,34 @@ pub mod exchanges_server {
         async fn create_exchange(
             &self,
             request: tonic::Request<super::CreateExchangeRequest>,
-        ) -> std::result::Result<tonic::Response<super::CreateExchangeResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::CreateExchangeResponse>,
+            tonic::Status,
+        >;
         /// Deletes an exchange and all bindings from and to it.
         async fn delete_exchange(
             &self,
             request: tonic::Request<super::DeleteExchangeRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteExchangeResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteExchangeResponse>,
+            tonic::Status,
+        >;
         /// Lists exchanges in name order, with pagination.
         async fn list_exchanges(
             &self,
             request: tonic::Request<super::ListExchangesRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListExchangesResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListExchangesResponse>,
+            tonic::Status,
+        >;
         /// Returns an exchange's definition and number of bindings.
         async fn describe_exchange(
             &self,
             request: tonic::Request<super::DescribeExchangeRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeExchangeResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeExchangeResponse>,
+            tonic::Status,
+        >;
         /// Binds a queue or another exchange to an exchange. The binding is in effect on every node when
         /// the call returns. Succeeds without changes if the binding exists. If bindings form a cycle, a
         /// message passes through each exchange once. Deleting a queue deletes its bindings.
@@ -6539,7 +6878,10 @@ pub mod exchanges_server {
         async fn list_bindings(
             &self,
             request: tonic::Request<super::ListBindingsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListBindingsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListBindingsResponse>,
+            tonic::Status,
+        >;
         /// Publishes messages to one exchange. Returns when a quorum of each destination queue has the
         /// messages on disk. Messages succeed or fail individually: check every result.
         async fn publish(
@@ -6549,7 +6891,8 @@ pub mod exchanges_server {
         /// Server streaming response type for the PublishStream method.
         type PublishStreamStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::PublishStreamResponse, tonic::Status>,
-            > + std::marker::Send
+            >
+            + std::marker::Send
             + 'static;
         /// Streaming version of Publish. Each queue stores the messages of one stream in request order,
         /// even across exchanges, except for messages that fail. Responses are sent in request order too.
@@ -6559,7 +6902,10 @@ pub mod exchanges_server {
         async fn publish_stream(
             &self,
             request: tonic::Request<tonic::Streaming<super::PublishRequest>>,
-        ) -> std::result::Result<tonic::Response<Self::PublishStreamStream>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<Self::PublishStreamStream>,
+            tonic::Status,
+        >;
     }
     /// Exchanges route messages to queues. A message is published to an exchange with a routing key and
     /// headers, and is copied to every queue with a matching binding. A queue receives each message
@@ -6589,7 +6935,10 @@ pub mod exchanges_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -6652,8 +7001,7 @@ pub mod exchanges_server {
                 "/kontiki.v1.Exchanges/CreateExchange" => {
                     server.serve(req, decode::<super::CreateExchangeRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Exchanges>::create_exchange(&inner, typed_request(request));
+                            let call = <T as Exchanges>::create_exchange(&inner, typed_request(request));
                             erased_response(call.await)
                         })
                     })
@@ -6661,8 +7009,7 @@ pub mod exchanges_server {
                 "/kontiki.v1.Exchanges/DeleteExchange" => {
                     server.serve(req, decode::<super::DeleteExchangeRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Exchanges>::delete_exchange(&inner, typed_request(request));
+                            let call = <T as Exchanges>::delete_exchange(&inner, typed_request(request));
                             erased_response(call.await)
                         })
                     })
@@ -6670,8 +7017,7 @@ pub mod exchanges_server {
                 "/kontiki.v1.Exchanges/ListExchanges" => {
                     server.serve(req, decode::<super::ListExchangesRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Exchanges>::list_exchanges(&inner, typed_request(request));
+                            let call = <T as Exchanges>::list_exchanges(&inner, typed_request(request));
                             erased_response(call.await)
                         })
                     })
@@ -6679,8 +7025,7 @@ pub mod exchanges_server {
                 "/kontiki.v1.Exchanges/DescribeExchange" => {
                     server.serve(req, decode::<super::DescribeExchangeRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Exchanges>::describe_exchange(&inner, typed_request(request));
+                            let call = <T as Exchanges>::describe_exchange(&inner, typed_request(request));
                             erased_response(call.await)
                         })
                     })
@@ -6704,8 +7049,7 @@ pub mod exchanges_server {
                 "/kontiki.v1.Exchanges/ListBindings" => {
                     server.serve(req, decode::<super::ListBindingsRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Exchanges>::list_bindings(&inner, typed_request(request));
+                            let call = <T as Exchanges>::list_bindings(&inner, typed_request(request));
                             erased_response(call.await)
                         })
                     })
@@ -6721,14 +7065,21 @@ pub mod exchanges_server {
                 "/kontiki.v1.Exchanges/PublishStream" => {
                     #[allow(non_camel_case_types)]
                     struct PublishStreamSvc<T: Exchanges>(pub Arc<T>);
-                    impl<T: Exchanges> tonic::server::StreamingService<super::PublishRequest> for PublishStreamSvc<T> {
+                    impl<
+                        T: Exchanges,
+                    > tonic::server::StreamingService<super::PublishRequest>
+                    for PublishStreamSvc<T> {
                         type Response = super::PublishStreamResponse;
                         type ResponseStream = T::PublishStreamStream;
-                        type Future =
-                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<tonic::Streaming<super::PublishRequest>>,
+                            request: tonic::Request<
+                                tonic::Streaming<super::PublishRequest>,
+                            >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
@@ -6759,16 +7110,25 @@ pub mod exchanges_server {
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -6901,10 +7261,10 @@ pub mod feeds_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// A feed is a durable subscription whose consumer is the cluster: it copies each matching record to
     /// a queue exactly once, for competing consumers on any protocol. It pauses while the queue is full,
     /// and in each topic that its owner may not read. The owner is at first the user who creates it.
@@ -6941,13 +7301,14 @@ pub mod feeds_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             FeedsClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -6986,8 +7347,10 @@ pub mod feeds_client {
         pub async fn create_feed(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateFeedRequest>,
-        ) -> std::result::Result<tonic::Response<super::CreateFeedResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::CreateFeedResponse>,
+            tonic::Status,
+        > {
             let request = methods::create_feed.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -6995,8 +7358,10 @@ pub mod feeds_client {
         pub async fn describe_feed(
             &mut self,
             request: impl tonic::IntoRequest<super::DescribeFeedRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeFeedResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeFeedResponse>,
+            tonic::Status,
+        > {
             let request = methods::describe_feed.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -7005,14 +7370,10 @@ pub mod feeds_client {
     #[allow(non_upper_case_globals)]
     pub mod methods {
         use crate::unary::Method;
-        pub const create_feed: Method<
-            super::super::CreateFeedRequest,
-            super::super::CreateFeedResponse,
-        > = Method::new("/kontiki.v1.Feeds/CreateFeed");
-        pub const describe_feed: Method<
-            super::super::DescribeFeedRequest,
-            super::super::DescribeFeedResponse,
-        > = Method::new("/kontiki.v1.Feeds/DescribeFeed");
+        pub const create_feed: Method<super::super::CreateFeedRequest, super::super::CreateFeedResponse> =
+            Method::new("/kontiki.v1.Feeds/CreateFeed");
+        pub const describe_feed: Method<super::super::DescribeFeedRequest, super::super::DescribeFeedResponse> =
+            Method::new("/kontiki.v1.Feeds/DescribeFeed");
     }
 }
 /// Generated server implementations.
@@ -7023,7 +7384,7 @@ pub mod feeds_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with FeedsServer.
@@ -7033,12 +7394,18 @@ pub mod feeds_server {
         async fn create_feed(
             &self,
             request: tonic::Request<super::CreateFeedRequest>,
-        ) -> std::result::Result<tonic::Response<super::CreateFeedResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::CreateFeedResponse>,
+            tonic::Status,
+        >;
         /// Returns a feed's definition and progress.
         async fn describe_feed(
             &self,
             request: tonic::Request<super::DescribeFeedRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeFeedResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeFeedResponse>,
+            tonic::Status,
+        >;
     }
     /// A feed is a durable subscription whose consumer is the cluster: it copies each matching record to
     /// a queue exactly once, for competing consumers on any protocol. It pauses while the queue is full,
@@ -7070,7 +7437,10 @@ pub mod feeds_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -7146,16 +7516,25 @@ pub mod feeds_server {
                         })
                     })
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -7297,10 +7676,10 @@ pub mod inspection_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Searches, summarizes and deletes the messages of a queue, typically dead letters.
     ///
     /// A scan or summary leases nothing. One call examines a bounded part of the queue: at most 20,000
@@ -7334,13 +7713,14 @@ pub mod inspection_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             InspectionClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -7380,7 +7760,10 @@ pub mod inspection_client {
         pub async fn scan_queue(
             &mut self,
             request: impl tonic::IntoRequest<super::ScanQueueRequest>,
-        ) -> std::result::Result<tonic::Response<super::ScanQueueResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ScanQueueResponse>,
+            tonic::Status,
+        > {
             let request = methods::scan_queue.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -7388,8 +7771,10 @@ pub mod inspection_client {
         pub async fn summarize_queue(
             &mut self,
             request: impl tonic::IntoRequest<super::SummarizeQueueRequest>,
-        ) -> std::result::Result<tonic::Response<super::SummarizeQueueResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::SummarizeQueueResponse>,
+            tonic::Status,
+        > {
             let request = methods::summarize_queue.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -7398,8 +7783,10 @@ pub mod inspection_client {
         pub async fn delete_messages(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteMessagesRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteMessagesResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteMessagesResponse>,
+            tonic::Status,
+        > {
             let request = methods::delete_messages.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -7408,18 +7795,12 @@ pub mod inspection_client {
     #[allow(non_upper_case_globals)]
     pub mod methods {
         use crate::unary::Method;
-        pub const scan_queue: Method<
-            super::super::ScanQueueRequest,
-            super::super::ScanQueueResponse,
-        > = Method::new("/kontiki.v1.Inspection/ScanQueue");
-        pub const summarize_queue: Method<
-            super::super::SummarizeQueueRequest,
-            super::super::SummarizeQueueResponse,
-        > = Method::new("/kontiki.v1.Inspection/SummarizeQueue");
-        pub const delete_messages: Method<
-            super::super::DeleteMessagesRequest,
-            super::super::DeleteMessagesResponse,
-        > = Method::new("/kontiki.v1.Inspection/DeleteMessages");
+        pub const scan_queue: Method<super::super::ScanQueueRequest, super::super::ScanQueueResponse> =
+            Method::new("/kontiki.v1.Inspection/ScanQueue");
+        pub const summarize_queue: Method<super::super::SummarizeQueueRequest, super::super::SummarizeQueueResponse> =
+            Method::new("/kontiki.v1.Inspection/SummarizeQueue");
+        pub const delete_messages: Method<super::super::DeleteMessagesRequest, super::super::DeleteMessagesResponse> =
+            Method::new("/kontiki.v1.Inspection/DeleteMessages");
     }
 }
 /// Generated server implementations.
@@ -7430,7 +7811,7 @@ pub mod inspection_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with InspectionServer.
@@ -7441,18 +7822,27 @@ pub mod inspection_server {
         async fn scan_queue(
             &self,
             request: tonic::Request<super::ScanQueueRequest>,
-        ) -> std::result::Result<tonic::Response<super::ScanQueueResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ScanQueueResponse>,
+            tonic::Status,
+        >;
         /// Counts messages by dead-letter reason and origin.
         async fn summarize_queue(
             &self,
             request: tonic::Request<super::SummarizeQueueRequest>,
-        ) -> std::result::Result<tonic::Response<super::SummarizeQueueResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::SummarizeQueueResponse>,
+            tonic::Status,
+        >;
         /// Deletes available, scheduled and leased messages, and counts them in `purged_total`. Repeating
         /// the call is safe. Requires feature level 8.
         async fn delete_messages(
             &self,
             request: tonic::Request<super::DeleteMessagesRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteMessagesResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteMessagesResponse>,
+            tonic::Status,
+        >;
     }
     /// Searches, summarizes and deletes the messages of a queue, typically dead letters.
     ///
@@ -7481,7 +7871,10 @@ pub mod inspection_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -7544,8 +7937,7 @@ pub mod inspection_server {
                 "/kontiki.v1.Inspection/ScanQueue" => {
                     server.serve(req, decode::<super::ScanQueueRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Inspection>::scan_queue(&inner, typed_request(request));
+                            let call = <T as Inspection>::scan_queue(&inner, typed_request(request));
                             erased_response(call.await)
                         })
                     })
@@ -7553,8 +7945,7 @@ pub mod inspection_server {
                 "/kontiki.v1.Inspection/SummarizeQueue" => {
                     server.serve(req, decode::<super::SummarizeQueueRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Inspection>::summarize_queue(&inner, typed_request(request));
+                            let call = <T as Inspection>::summarize_queue(&inner, typed_request(request));
                             erased_response(call.await)
                         })
                     })
@@ -7562,22 +7953,30 @@ pub mod inspection_server {
                 "/kontiki.v1.Inspection/DeleteMessages" => {
                     server.serve(req, decode::<super::DeleteMessagesRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Inspection>::delete_messages(&inner, typed_request(request));
+                            let call = <T as Inspection>::delete_messages(&inner, typed_request(request));
                             erased_response(call.await)
                         })
                     })
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -7702,10 +8101,10 @@ pub mod lookups_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Reads the newest record of each key in a compacted topic that has the setting `lookups=true`.
     /// Any node can handle any call. A read includes every write that was acknowledged before it, except
     /// those behind an open Kafka transaction.
@@ -7736,13 +8135,14 @@ pub mod lookups_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             LookupsClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -7781,8 +8181,10 @@ pub mod lookups_client {
         pub async fn get(
             &mut self,
             request: impl tonic::IntoRequest<super::GetRecordsRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetRecordsResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::GetRecordsResponse>,
+            tonic::Status,
+        > {
             let request = methods::get.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -7792,8 +8194,10 @@ pub mod lookups_client {
         pub async fn list(
             &mut self,
             request: impl tonic::IntoRequest<super::ListRecordsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListRecordsResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::ListRecordsResponse>,
+            tonic::Status,
+        > {
             let request = methods::list.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -7804,10 +8208,8 @@ pub mod lookups_client {
         use crate::unary::Method;
         pub const get: Method<super::super::GetRecordsRequest, super::super::GetRecordsResponse> =
             Method::new("/kontiki.v1.Lookups/Get");
-        pub const list: Method<
-            super::super::ListRecordsRequest,
-            super::super::ListRecordsResponse,
-        > = Method::new("/kontiki.v1.Lookups/List");
+        pub const list: Method<super::super::ListRecordsRequest, super::super::ListRecordsResponse> =
+            Method::new("/kontiki.v1.Lookups/List");
     }
 }
 /// Generated server implementations.
@@ -7818,7 +8220,7 @@ pub mod lookups_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with LookupsServer.
@@ -7828,14 +8230,20 @@ pub mod lookups_server {
         async fn get(
             &self,
             request: tonic::Request<super::GetRecordsRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetRecordsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::GetRecordsResponse>,
+            tonic::Status,
+        >;
         /// Returns the newest records of a range of keys from all partitions, in byte order of the keys.
         /// Keys that agree in their first 1,024 bytes are in no particular order among themselves.
         /// A key is listed once for each partition in which it has a value.
         async fn list(
             &self,
             request: tonic::Request<super::ListRecordsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListRecordsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListRecordsResponse>,
+            tonic::Status,
+        >;
     }
     /// Reads the newest record of each key in a compacted topic that has the setting `lookups=true`.
     /// Any node can handle any call. A read includes every write that was acknowledged before it, except
@@ -7861,7 +8269,10 @@ pub mod lookups_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -7937,16 +8348,25 @@ pub mod lookups_server {
                         })
                     })
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -8319,10 +8739,10 @@ pub mod groups_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Consumer groups. The members of a group share the partitions of topics, so that each partition is
     /// read by one member, and commit their offsets to the group. This service handles assignment and
     /// offsets; records are read with Log.Fetch or Log.FetchStream. Any node can handle any call.
@@ -8356,13 +8776,14 @@ pub mod groups_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             GroupsClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -8411,9 +8832,14 @@ pub mod groups_client {
             tonic::Response<tonic::codec::Streaming<super::JoinGroupResponse>>,
             tonic::Status,
         > {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = crate::codec::Codec::default();
             let path = http::uri::PathAndQuery::from_static("/kontiki.v1.Groups/Join");
             let mut req = request.into_streaming_request();
@@ -8424,8 +8850,10 @@ pub mod groups_client {
         pub async fn reset_offsets(
             &mut self,
             request: impl tonic::IntoRequest<super::ResetOffsetsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ResetOffsetsResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::ResetOffsetsResponse>,
+            tonic::Status,
+        > {
             let request = methods::reset_offsets.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -8433,8 +8861,10 @@ pub mod groups_client {
         pub async fn describe_group(
             &mut self,
             request: impl tonic::IntoRequest<super::DescribeGroupRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeGroupResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeGroupResponse>,
+            tonic::Status,
+        > {
             let request = methods::describe_group.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -8442,8 +8872,10 @@ pub mod groups_client {
         pub async fn list_groups(
             &mut self,
             request: impl tonic::IntoRequest<super::ListGroupsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListGroupsResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::ListGroupsResponse>,
+            tonic::Status,
+        > {
             let request = methods::list_groups.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -8451,8 +8883,10 @@ pub mod groups_client {
         pub async fn delete_group(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteGroupRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteGroupResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteGroupResponse>,
+            tonic::Status,
+        > {
             let request = methods::delete_group.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -8461,22 +8895,14 @@ pub mod groups_client {
     #[allow(non_upper_case_globals)]
     pub mod methods {
         use crate::unary::Method;
-        pub const reset_offsets: Method<
-            super::super::ResetOffsetsRequest,
-            super::super::ResetOffsetsResponse,
-        > = Method::new("/kontiki.v1.Groups/ResetOffsets");
-        pub const describe_group: Method<
-            super::super::DescribeGroupRequest,
-            super::super::DescribeGroupResponse,
-        > = Method::new("/kontiki.v1.Groups/DescribeGroup");
-        pub const list_groups: Method<
-            super::super::ListGroupsRequest,
-            super::super::ListGroupsResponse,
-        > = Method::new("/kontiki.v1.Groups/ListGroups");
-        pub const delete_group: Method<
-            super::super::DeleteGroupRequest,
-            super::super::DeleteGroupResponse,
-        > = Method::new("/kontiki.v1.Groups/DeleteGroup");
+        pub const reset_offsets: Method<super::super::ResetOffsetsRequest, super::super::ResetOffsetsResponse> =
+            Method::new("/kontiki.v1.Groups/ResetOffsets");
+        pub const describe_group: Method<super::super::DescribeGroupRequest, super::super::DescribeGroupResponse> =
+            Method::new("/kontiki.v1.Groups/DescribeGroup");
+        pub const list_groups: Method<super::super::ListGroupsRequest, super::super::ListGroupsResponse> =
+            Method::new("/kontiki.v1.Groups/ListGroups");
+        pub const delete_group: Method<super::super::DeleteGroupRequest, super::super::DeleteGroupResponse> =
+            Method::new("/kontiki.v1.Groups/DeleteGroup");
     }
 }
 /// Generated server implementations.
@@ -8487,7 +8913,7 @@ pub mod groups_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with GroupsServer.
@@ -8496,7 +8922,8 @@ pub mod groups_server {
         /// Server streaming response type for the Join method.
         type JoinStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::JoinGroupResponse, tonic::Status>,
-            > + std::marker::Send
+            >
+            + std::marker::Send
             + 'static;
         /// Joins a group for the lifetime of the stream. Responses carry the member's partition
         /// assignment. When a partition is revoked, the client stops processing it, commits, and releases
@@ -8513,22 +8940,34 @@ pub mod groups_server {
         async fn reset_offsets(
             &self,
             request: tonic::Request<super::ResetOffsetsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ResetOffsetsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ResetOffsetsResponse>,
+            tonic::Status,
+        >;
         /// Returns a group's state, members, committed offsets and lag.
         async fn describe_group(
             &self,
             request: tonic::Request<super::DescribeGroupRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeGroupResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeGroupResponse>,
+            tonic::Status,
+        >;
         /// Lists groups in name order, with pagination.
         async fn list_groups(
             &self,
             request: tonic::Request<super::ListGroupsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListGroupsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListGroupsResponse>,
+            tonic::Status,
+        >;
         /// Deletes a group and its committed offsets. The group must have no members.
         async fn delete_group(
             &self,
             request: tonic::Request<super::DeleteGroupRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteGroupResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteGroupResponse>,
+            tonic::Status,
+        >;
     }
     /// Consumer groups. The members of a group share the partitions of topics, so that each partition is
     /// read by one member, and commit their offsets to the group. This service handles assignment and
@@ -8557,7 +8996,10 @@ pub mod groups_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -8620,17 +9062,26 @@ pub mod groups_server {
                 "/kontiki.v1.Groups/Join" => {
                     #[allow(non_camel_case_types)]
                     struct JoinSvc<T: Groups>(pub Arc<T>);
-                    impl<T: Groups> tonic::server::StreamingService<super::JoinGroupRequest> for JoinSvc<T> {
+                    impl<
+                        T: Groups,
+                    > tonic::server::StreamingService<super::JoinGroupRequest>
+                    for JoinSvc<T> {
                         type Response = super::JoinGroupResponse;
                         type ResponseStream = T::JoinStream;
-                        type Future =
-                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<tonic::Streaming<super::JoinGroupRequest>>,
+                            request: tonic::Request<
+                                tonic::Streaming<super::JoinGroupRequest>,
+                            >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut = async move { <T as Groups>::join(&inner, request).await };
+                            let fut = async move {
+                                <T as Groups>::join(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -8667,8 +9118,7 @@ pub mod groups_server {
                 "/kontiki.v1.Groups/DescribeGroup" => {
                     server.serve(req, decode::<super::DescribeGroupRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Groups>::describe_group(&inner, typed_request(request));
+                            let call = <T as Groups>::describe_group(&inner, typed_request(request));
                             erased_response(call.await)
                         })
                     })
@@ -8689,16 +9139,25 @@ pub mod groups_server {
                         })
                     })
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -8733,8 +9192,10 @@ pub struct SyncMirrorRequest {
     pub partitions: u32,
     /// The source's topic configs that differ from Kafka's defaults, by their Kafka names.
     #[prost(map = "string, string", tag = "4")]
-    pub configs:
-        ::std::collections::HashMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
+    pub configs: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
     /// Validate the request without changing anything.
     #[prost(bool, tag = "5")]
     pub validate_only: bool,
@@ -8744,8 +9205,10 @@ pub struct SyncMirrorRequest {
 pub struct SyncMirrorResponse {
     /// The configs that were not copied, each with the reason.
     #[prost(map = "string, string", tag = "1")]
-    pub skipped:
-        ::std::collections::HashMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
+    pub skipped: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -8952,10 +9415,10 @@ pub mod requests_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Request/reply messaging. A request is a queue message: a consumer receives it, processes it,
     /// replies, and acknowledges it. The caller and the consumer may be connected to different nodes.
     ///
@@ -8989,13 +9452,14 @@ pub mod requests_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             RequestsClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -9039,7 +9503,10 @@ pub mod requests_client {
         pub async fn request(
             &mut self,
             request: impl tonic::IntoRequest<super::RequestRequest>,
-        ) -> std::result::Result<tonic::Response<super::RequestResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::RequestResponse>,
+            tonic::Status,
+        > {
             let request = methods::request.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -9071,7 +9538,7 @@ pub mod requests_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with RequestsServer.
@@ -9121,7 +9588,10 @@ pub mod requests_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -9197,16 +9667,25 @@ pub mod requests_server {
                         })
                     })
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -9590,10 +10069,10 @@ pub mod schemas_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// The schema registry, which Confluent's REST API also serves. Any node can handle any call.
     ///
     /// A call that reads records, messages or events accepts a `Conversion` in its request, or this
@@ -9633,13 +10112,14 @@ pub mod schemas_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             SchemasClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -9679,8 +10159,10 @@ pub mod schemas_client {
         pub async fn register_schema(
             &mut self,
             request: impl tonic::IntoRequest<super::RegisterSchemaRequest>,
-        ) -> std::result::Result<tonic::Response<super::RegisterSchemaResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::RegisterSchemaResponse>,
+            tonic::Status,
+        > {
             let request = methods::register_schema.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -9688,8 +10170,10 @@ pub mod schemas_client {
         pub async fn check_schema(
             &mut self,
             request: impl tonic::IntoRequest<super::CheckSchemaRequest>,
-        ) -> std::result::Result<tonic::Response<super::CheckSchemaResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::CheckSchemaResponse>,
+            tonic::Status,
+        > {
             let request = methods::check_schema.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -9697,8 +10181,10 @@ pub mod schemas_client {
         pub async fn lookup_schema(
             &mut self,
             request: impl tonic::IntoRequest<super::LookupSchemaRequest>,
-        ) -> std::result::Result<tonic::Response<super::LookupSchemaResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::LookupSchemaResponse>,
+            tonic::Status,
+        > {
             let request = methods::lookup_schema.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -9706,7 +10192,10 @@ pub mod schemas_client {
         pub async fn get_schema(
             &mut self,
             request: impl tonic::IntoRequest<super::GetSchemaRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetSchemaResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::GetSchemaResponse>,
+            tonic::Status,
+        > {
             let request = methods::get_schema.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -9714,8 +10203,10 @@ pub mod schemas_client {
         pub async fn get_schema_version(
             &mut self,
             request: impl tonic::IntoRequest<super::GetSchemaVersionRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetSchemaVersionResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::GetSchemaVersionResponse>,
+            tonic::Status,
+        > {
             let request = methods::get_schema_version.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -9723,8 +10214,10 @@ pub mod schemas_client {
         pub async fn list_subjects(
             &mut self,
             request: impl tonic::IntoRequest<super::ListSubjectsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListSubjectsResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::ListSubjectsResponse>,
+            tonic::Status,
+        > {
             let request = methods::list_subjects.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -9732,8 +10225,10 @@ pub mod schemas_client {
         pub async fn describe_subject(
             &mut self,
             request: impl tonic::IntoRequest<super::DescribeSubjectRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeSubjectResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeSubjectResponse>,
+            tonic::Status,
+        > {
             let request = methods::describe_subject.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -9741,8 +10236,10 @@ pub mod schemas_client {
         pub async fn delete_schemas(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteSchemasRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteSchemasResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteSchemasResponse>,
+            tonic::Status,
+        > {
             let request = methods::delete_schemas.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -9766,8 +10263,10 @@ pub mod schemas_client {
         pub async fn set_converter(
             &mut self,
             request: impl tonic::IntoRequest<super::SetConverterRequest>,
-        ) -> std::result::Result<tonic::Response<super::SetConverterResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::SetConverterResponse>,
+            tonic::Status,
+        > {
             let request = methods::set_converter.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -9775,8 +10274,10 @@ pub mod schemas_client {
         pub async fn delete_converter(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteConverterRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteConverterResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteConverterResponse>,
+            tonic::Status,
+        > {
             let request = methods::delete_converter.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -9785,54 +10286,30 @@ pub mod schemas_client {
     #[allow(non_upper_case_globals)]
     pub mod methods {
         use crate::unary::Method;
-        pub const register_schema: Method<
-            super::super::RegisterSchemaRequest,
-            super::super::RegisterSchemaResponse,
-        > = Method::new("/kontiki.v1.Schemas/RegisterSchema");
-        pub const check_schema: Method<
-            super::super::CheckSchemaRequest,
-            super::super::CheckSchemaResponse,
-        > = Method::new("/kontiki.v1.Schemas/CheckSchema");
-        pub const lookup_schema: Method<
-            super::super::LookupSchemaRequest,
-            super::super::LookupSchemaResponse,
-        > = Method::new("/kontiki.v1.Schemas/LookupSchema");
-        pub const get_schema: Method<
-            super::super::GetSchemaRequest,
-            super::super::GetSchemaResponse,
-        > = Method::new("/kontiki.v1.Schemas/GetSchema");
-        pub const get_schema_version: Method<
-            super::super::GetSchemaVersionRequest,
-            super::super::GetSchemaVersionResponse,
-        > = Method::new("/kontiki.v1.Schemas/GetSchemaVersion");
-        pub const list_subjects: Method<
-            super::super::ListSubjectsRequest,
-            super::super::ListSubjectsResponse,
-        > = Method::new("/kontiki.v1.Schemas/ListSubjects");
-        pub const describe_subject: Method<
-            super::super::DescribeSubjectRequest,
-            super::super::DescribeSubjectResponse,
-        > = Method::new("/kontiki.v1.Schemas/DescribeSubject");
-        pub const delete_schemas: Method<
-            super::super::DeleteSchemasRequest,
-            super::super::DeleteSchemasResponse,
-        > = Method::new("/kontiki.v1.Schemas/DeleteSchemas");
-        pub const get_schema_config: Method<
-            super::super::GetSchemaConfigRequest,
-            super::super::SchemaConfig,
-        > = Method::new("/kontiki.v1.Schemas/GetSchemaConfig");
-        pub const alter_schema_config: Method<
-            super::super::AlterSchemaConfigRequest,
-            super::super::SchemaConfig,
-        > = Method::new("/kontiki.v1.Schemas/AlterSchemaConfig");
-        pub const set_converter: Method<
-            super::super::SetConverterRequest,
-            super::super::SetConverterResponse,
-        > = Method::new("/kontiki.v1.Schemas/SetConverter");
-        pub const delete_converter: Method<
-            super::super::DeleteConverterRequest,
-            super::super::DeleteConverterResponse,
-        > = Method::new("/kontiki.v1.Schemas/DeleteConverter");
+        pub const register_schema: Method<super::super::RegisterSchemaRequest, super::super::RegisterSchemaResponse> =
+            Method::new("/kontiki.v1.Schemas/RegisterSchema");
+        pub const check_schema: Method<super::super::CheckSchemaRequest, super::super::CheckSchemaResponse> =
+            Method::new("/kontiki.v1.Schemas/CheckSchema");
+        pub const lookup_schema: Method<super::super::LookupSchemaRequest, super::super::LookupSchemaResponse> =
+            Method::new("/kontiki.v1.Schemas/LookupSchema");
+        pub const get_schema: Method<super::super::GetSchemaRequest, super::super::GetSchemaResponse> =
+            Method::new("/kontiki.v1.Schemas/GetSchema");
+        pub const get_schema_version: Method<super::super::GetSchemaVersionRequest, super::super::GetSchemaVersionResponse> =
+            Method::new("/kontiki.v1.Schemas/GetSchemaVersion");
+        pub const list_subjects: Method<super::super::ListSubjectsRequest, super::super::ListSubjectsResponse> =
+            Method::new("/kontiki.v1.Schemas/ListSubjects");
+        pub const describe_subject: Method<super::super::DescribeSubjectRequest, super::super::DescribeSubjectResponse> =
+            Method::new("/kontiki.v1.Schemas/DescribeSubject");
+        pub const delete_schemas: Method<super::super::DeleteSchemasRequest, super::super::DeleteSchemasResponse> =
+            Method::new("/kontiki.v1.Schemas/DeleteSchemas");
+        pub const get_schema_config: Method<super::super::GetSchemaConfigRequest, super::super::SchemaConfig> =
+            Method::new("/kontiki.v1.Schemas/GetSchemaConfig");
+        pub const alter_schema_config: Method<super::super::AlterSchemaConfigRequest, super::super::SchemaConfig> =
+            Method::new("/kontiki.v1.Schemas/AlterSchemaConfig");
+        pub const set_converter: Method<super::super::SetConverterRequest, super::super::SetConverterResponse> =
+            Method::new("/kontiki.v1.Schemas/SetConverter");
+        pub const delete_converter: Method<super::super::DeleteConverterRequest, super::super::DeleteConverterResponse> =
+            Method::new("/kontiki.v1.Schemas/DeleteConverter");
     }
 }
 /// Generated server implementations.
@@ -9843,7 +10320,7 @@ pub mod schemas_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with SchemasServer.
@@ -9854,42 +10331,66 @@ pub mod schemas_server {
         async fn register_schema(
             &self,
             request: tonic::Request<super::RegisterSchemaRequest>,
-        ) -> std::result::Result<tonic::Response<super::RegisterSchemaResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::RegisterSchemaResponse>,
+            tonic::Status,
+        >;
         /// Checks whether a schema could be added to a subject.
         async fn check_schema(
             &self,
             request: tonic::Request<super::CheckSchemaRequest>,
-        ) -> std::result::Result<tonic::Response<super::CheckSchemaResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::CheckSchemaResponse>,
+            tonic::Status,
+        >;
         /// Returns the version of a subject that has a given schema.
         async fn lookup_schema(
             &self,
             request: tonic::Request<super::LookupSchemaRequest>,
-        ) -> std::result::Result<tonic::Response<super::LookupSchemaResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::LookupSchemaResponse>,
+            tonic::Status,
+        >;
         /// Returns a schema by its id, and the versions that have it.
         async fn get_schema(
             &self,
             request: tonic::Request<super::GetSchemaRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetSchemaResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::GetSchemaResponse>,
+            tonic::Status,
+        >;
         /// Returns one version of a subject.
         async fn get_schema_version(
             &self,
             request: tonic::Request<super::GetSchemaVersionRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetSchemaVersionResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::GetSchemaVersionResponse>,
+            tonic::Status,
+        >;
         /// Lists subjects by name.
         async fn list_subjects(
             &self,
             request: tonic::Request<super::ListSubjectsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListSubjectsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListSubjectsResponse>,
+            tonic::Status,
+        >;
         /// Returns a subject's versions and converters.
         async fn describe_subject(
             &self,
             request: tonic::Request<super::DescribeSubjectRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeSubjectResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeSubjectResponse>,
+            tonic::Status,
+        >;
         /// Deletes one version of a subject, or all of them.
         async fn delete_schemas(
             &self,
             request: tonic::Request<super::DeleteSchemasRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteSchemasResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteSchemasResponse>,
+            tonic::Status,
+        >;
         /// Returns the settings of a subject or of the registry.
         async fn get_schema_config(
             &self,
@@ -9904,12 +10405,18 @@ pub mod schemas_server {
         async fn set_converter(
             &self,
             request: tonic::Request<super::SetConverterRequest>,
-        ) -> std::result::Result<tonic::Response<super::SetConverterResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::SetConverterResponse>,
+            tonic::Status,
+        >;
         /// Deletes a converter.
         async fn delete_converter(
             &self,
             request: tonic::Request<super::DeleteConverterRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteConverterResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteConverterResponse>,
+            tonic::Status,
+        >;
     }
     /// The schema registry, which Confluent's REST API also serves. Any node can handle any call.
     ///
@@ -9944,7 +10451,10 @@ pub mod schemas_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -10007,8 +10517,7 @@ pub mod schemas_server {
                 "/kontiki.v1.Schemas/RegisterSchema" => {
                     server.serve(req, decode::<super::RegisterSchemaRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Schemas>::register_schema(&inner, typed_request(request));
+                            let call = <T as Schemas>::register_schema(&inner, typed_request(request));
                             erased_response(call.await)
                         })
                     })
@@ -10024,8 +10533,7 @@ pub mod schemas_server {
                 "/kontiki.v1.Schemas/LookupSchema" => {
                     server.serve(req, decode::<super::LookupSchemaRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Schemas>::lookup_schema(&inner, typed_request(request));
+                            let call = <T as Schemas>::lookup_schema(&inner, typed_request(request));
                             erased_response(call.await)
                         })
                     })
@@ -10041,8 +10549,7 @@ pub mod schemas_server {
                 "/kontiki.v1.Schemas/GetSchemaVersion" => {
                     server.serve(req, decode::<super::GetSchemaVersionRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Schemas>::get_schema_version(&inner, typed_request(request));
+                            let call = <T as Schemas>::get_schema_version(&inner, typed_request(request));
                             erased_response(call.await)
                         })
                     })
@@ -10050,8 +10557,7 @@ pub mod schemas_server {
                 "/kontiki.v1.Schemas/ListSubjects" => {
                     server.serve(req, decode::<super::ListSubjectsRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Schemas>::list_subjects(&inner, typed_request(request));
+                            let call = <T as Schemas>::list_subjects(&inner, typed_request(request));
                             erased_response(call.await)
                         })
                     })
@@ -10059,8 +10565,7 @@ pub mod schemas_server {
                 "/kontiki.v1.Schemas/DescribeSubject" => {
                     server.serve(req, decode::<super::DescribeSubjectRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Schemas>::describe_subject(&inner, typed_request(request));
+                            let call = <T as Schemas>::describe_subject(&inner, typed_request(request));
                             erased_response(call.await)
                         })
                     })
@@ -10068,8 +10573,7 @@ pub mod schemas_server {
                 "/kontiki.v1.Schemas/DeleteSchemas" => {
                     server.serve(req, decode::<super::DeleteSchemasRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Schemas>::delete_schemas(&inner, typed_request(request));
+                            let call = <T as Schemas>::delete_schemas(&inner, typed_request(request));
                             erased_response(call.await)
                         })
                     })
@@ -10077,28 +10581,23 @@ pub mod schemas_server {
                 "/kontiki.v1.Schemas/GetSchemaConfig" => {
                     server.serve(req, decode::<super::GetSchemaConfigRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Schemas>::get_schema_config(&inner, typed_request(request));
+                            let call = <T as Schemas>::get_schema_config(&inner, typed_request(request));
                             erased_response(call.await)
                         })
                     })
                 }
-                "/kontiki.v1.Schemas/AlterSchemaConfig" => server.serve(
-                    req,
-                    decode::<super::AlterSchemaConfigRequest>,
-                    |inner, request| {
+                "/kontiki.v1.Schemas/AlterSchemaConfig" => {
+                    server.serve(req, decode::<super::AlterSchemaConfigRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Schemas>::alter_schema_config(&inner, typed_request(request));
+                            let call = <T as Schemas>::alter_schema_config(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
+                    })
+                }
                 "/kontiki.v1.Schemas/SetConverter" => {
                     server.serve(req, decode::<super::SetConverterRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Schemas>::set_converter(&inner, typed_request(request));
+                            let call = <T as Schemas>::set_converter(&inner, typed_request(request));
                             erased_response(call.await)
                         })
                     })
@@ -10106,22 +10605,30 @@ pub mod schemas_server {
                 "/kontiki.v1.Schemas/DeleteConverter" => {
                     server.serve(req, decode::<super::DeleteConverterRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Schemas>::delete_converter(&inner, typed_request(request));
+                            let call = <T as Schemas>::delete_converter(&inner, typed_request(request));
                             erased_response(call.await)
                         })
                     })
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -10196,8 +10703,10 @@ pub struct CreateTopicRequest {
     #[prost(uint32, tag = "2")]
     pub partitions: u32,
     #[prost(map = "string, string", tag = "3")]
-    pub settings:
-        ::std::collections::HashMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
+    pub settings: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
     /// Validate the request without creating the topic.
     #[prost(bool, tag = "4")]
     pub validate_only: bool,
@@ -10218,8 +10727,10 @@ pub struct AlterTopicRequest {
     pub topic: ::prost::alloc::string::String,
     /// Settings to change.
     #[prost(map = "string, string", tag = "2")]
-    pub set:
-        ::std::collections::HashMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
+    pub set: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
     /// Names of settings to reset to their defaults.
     #[prost(string, repeated, tag = "3")]
     pub reset: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
@@ -10230,8 +10741,10 @@ pub struct AlterTopicRequest {
 pub struct AlterTopicResponse {
     /// All settings after the change.
     #[prost(map = "string, string", tag = "1")]
-    pub settings:
-        ::std::collections::HashMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
+    pub settings: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DescribeTopicRequest {
@@ -10260,8 +10773,10 @@ pub struct DescribeTopicResponse {
     #[prost(uint64, tag = "2")]
     pub topic_id: u64,
     #[prost(map = "string, string", tag = "3")]
-    pub settings:
-        ::std::collections::HashMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
+    pub settings: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
     #[prost(message, repeated, tag = "4")]
     pub partitions: ::prost::alloc::vec::Vec<PartitionDescription>,
     #[prost(bool, tag = "5")]
@@ -10330,10 +10845,10 @@ pub mod topics_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Creates, alters, describes and deletes topics.
     #[derive(Debug, Clone)]
     pub struct TopicsClient<T> {
@@ -10362,13 +10877,14 @@ pub mod topics_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             TopicsClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -10407,8 +10923,10 @@ pub mod topics_client {
         pub async fn create_topic(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateTopicRequest>,
-        ) -> std::result::Result<tonic::Response<super::CreateTopicResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::CreateTopicResponse>,
+            tonic::Status,
+        > {
             let request = methods::create_topic.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -10416,8 +10934,10 @@ pub mod topics_client {
         pub async fn alter_topic(
             &mut self,
             request: impl tonic::IntoRequest<super::AlterTopicRequest>,
-        ) -> std::result::Result<tonic::Response<super::AlterTopicResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::AlterTopicResponse>,
+            tonic::Status,
+        > {
             let request = methods::alter_topic.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -10426,8 +10946,10 @@ pub mod topics_client {
         pub async fn describe_topic(
             &mut self,
             request: impl tonic::IntoRequest<super::DescribeTopicRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeTopicResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeTopicResponse>,
+            tonic::Status,
+        > {
             let request = methods::describe_topic.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -10435,8 +10957,10 @@ pub mod topics_client {
         pub async fn list_topics(
             &mut self,
             request: impl tonic::IntoRequest<super::ListTopicsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListTopicsResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::ListTopicsResponse>,
+            tonic::Status,
+        > {
             let request = methods::list_topics.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -10445,8 +10969,10 @@ pub mod topics_client {
         pub async fn delete_topic(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteTopicRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteTopicResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteTopicResponse>,
+            tonic::Status,
+        > {
             let request = methods::delete_topic.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -10454,8 +10980,10 @@ pub mod topics_client {
         pub async fn add_partitions(
             &mut self,
             request: impl tonic::IntoRequest<super::AddPartitionsRequest>,
-        ) -> std::result::Result<tonic::Response<super::AddPartitionsResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::AddPartitionsResponse>,
+            tonic::Status,
+        > {
             let request = methods::add_partitions.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -10464,30 +10992,18 @@ pub mod topics_client {
     #[allow(non_upper_case_globals)]
     pub mod methods {
         use crate::unary::Method;
-        pub const create_topic: Method<
-            super::super::CreateTopicRequest,
-            super::super::CreateTopicResponse,
-        > = Method::new("/kontiki.v1.Topics/CreateTopic");
-        pub const alter_topic: Method<
-            super::super::AlterTopicRequest,
-            super::super::AlterTopicResponse,
-        > = Method::new("/kontiki.v1.Topics/AlterTopic");
-        pub const describe_topic: Method<
-            super::super::DescribeTopicRequest,
-            super::super::DescribeTopicResponse,
-        > = Method::new("/kontiki.v1.Topics/DescribeTopic");
-        pub const list_topics: Method<
-            super::super::ListTopicsRequest,
-            super::super::ListTopicsResponse,
-        > = Method::new("/kontiki.v1.Topics/ListTopics");
-        pub const delete_topic: Method<
-            super::super::DeleteTopicRequest,
-            super::super::DeleteTopicResponse,
-        > = Method::new("/kontiki.v1.Topics/DeleteTopic");
-        pub const add_partitions: Method<
-            super::super::AddPartitionsRequest,
-            super::super::AddPartitionsResponse,
-        > = Method::new("/kontiki.v1.Topics/AddPartitions");
+        pub const create_topic: Method<super::super::CreateTopicRequest, super::super::CreateTopicResponse> =
+            Method::new("/kontiki.v1.Topics/CreateTopic");
+        pub const alter_topic: Method<super::super::AlterTopicRequest, super::super::AlterTopicResponse> =
+            Method::new("/kontiki.v1.Topics/AlterTopic");
+        pub const describe_topic: Method<super::super::DescribeTopicRequest, super::super::DescribeTopicResponse> =
+            Method::new("/kontiki.v1.Topics/DescribeTopic");
+        pub const list_topics: Method<super::super::ListTopicsRequest, super::super::ListTopicsResponse> =
+            Method::new("/kontiki.v1.Topics/ListTopics");
+        pub const delete_topic: Method<super::super::DeleteTopicRequest, super::super::DeleteTopicResponse> =
+            Method::new("/kontiki.v1.Topics/DeleteTopic");
+        pub const add_partitions: Method<super::super::AddPartitionsRequest, super::super::AddPartitionsResponse> =
+            Method::new("/kontiki.v1.Topics/AddPartitions");
     }
 }
 /// Generated server implementations.
@@ -10498,7 +11014,7 @@ pub mod topics_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with TopicsServer.
@@ -10508,34 +11024,52 @@ pub mod topics_server {
         async fn create_topic(
             &self,
             request: tonic::Request<super::CreateTopicRequest>,
-        ) -> std::result::Result<tonic::Response<super::CreateTopicResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::CreateTopicResponse>,
+            tonic::Status,
+        >;
         /// Changes a topic's settings. For a queue, use `Queue.AlterQueue`.
         async fn alter_topic(
             &self,
             request: tonic::Request<super::AlterTopicRequest>,
-        ) -> std::result::Result<tonic::Response<super::AlterTopicResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::AlterTopicResponse>,
+            tonic::Status,
+        >;
         /// Returns a topic's settings, partitions, sizes and offsets. Also accepts a queue, and then
         /// returns the queue's settings.
         async fn describe_topic(
             &self,
             request: tonic::Request<super::DescribeTopicRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeTopicResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeTopicResponse>,
+            tonic::Status,
+        >;
         /// Lists topics in name order, with pagination.
         async fn list_topics(
             &self,
             request: tonic::Request<super::ListTopicsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListTopicsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListTopicsResponse>,
+            tonic::Status,
+        >;
         /// Deletes a topic and its records. The name can be reused immediately; disk space is freed in the
         /// background. For a queue, use `Queue.DeleteQueue`.
         async fn delete_topic(
             &self,
             request: tonic::Request<super::DeleteTopicRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteTopicResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteTopicResponse>,
+            tonic::Status,
+        >;
         /// Increases the number of partitions. This may change which partition a key maps to.
         async fn add_partitions(
             &self,
             request: tonic::Request<super::AddPartitionsRequest>,
-        ) -> std::result::Result<tonic::Response<super::AddPartitionsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::AddPartitionsResponse>,
+            tonic::Status,
+        >;
     }
     /// Creates, alters, describes and deletes topics.
     #[derive(Debug)]
@@ -10559,7 +11093,10 @@ pub mod topics_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -10638,8 +11175,7 @@ pub mod topics_server {
                 "/kontiki.v1.Topics/DescribeTopic" => {
                     server.serve(req, decode::<super::DescribeTopicRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Topics>::describe_topic(&inner, typed_request(request));
+                            let call = <T as Topics>::describe_topic(&inner, typed_request(request));
                             erased_response(call.await)
                         })
                     })
@@ -10663,22 +11199,30 @@ pub mod topics_server {
                 "/kontiki.v1.Topics/AddPartitions" => {
                     server.serve(req, decode::<super::AddPartitionsRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Topics>::add_partitions(&inner, typed_request(request));
+                            let call = <T as Topics>::add_partitions(&inner, typed_request(request));
                             erased_response(call.await)
                         })
                     })
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -10952,10 +11496,10 @@ pub mod tracking_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Reports what happened to messages. Any node can handle any call.
     #[derive(Debug, Clone)]
     pub struct TrackingClient<T> {
@@ -10984,13 +11528,14 @@ pub mod tracking_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             TrackingClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -11030,8 +11575,10 @@ pub mod tracking_client {
         pub async fn find_message(
             &mut self,
             request: impl tonic::IntoRequest<super::FindMessageRequest>,
-        ) -> std::result::Result<tonic::Response<super::FindMessageResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::FindMessageResponse>,
+            tonic::Status,
+        > {
             let request = methods::find_message.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -11039,8 +11586,10 @@ pub mod tracking_client {
         pub async fn describe_processing(
             &mut self,
             request: impl tonic::IntoRequest<super::DescribeProcessingRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeProcessingResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeProcessingResponse>,
+            tonic::Status,
+        > {
             let request = methods::describe_processing.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -11049,14 +11598,10 @@ pub mod tracking_client {
     #[allow(non_upper_case_globals)]
     pub mod methods {
         use crate::unary::Method;
-        pub const find_message: Method<
-            super::super::FindMessageRequest,
-            super::super::FindMessageResponse,
-        > = Method::new("/kontiki.v1.Tracking/FindMessage");
-        pub const describe_processing: Method<
-            super::super::DescribeProcessingRequest,
-            super::super::DescribeProcessingResponse,
-        > = Method::new("/kontiki.v1.Tracking/DescribeProcessing");
+        pub const find_message: Method<super::super::FindMessageRequest, super::super::FindMessageResponse> =
+            Method::new("/kontiki.v1.Tracking/FindMessage");
+        pub const describe_processing: Method<super::super::DescribeProcessingRequest, super::super::DescribeProcessingResponse> =
+            Method::new("/kontiki.v1.Tracking/DescribeProcessing");
     }
 }
 /// Generated server implementations.
@@ -11067,7 +11612,7 @@ pub mod tracking_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with TrackingServer.
@@ -11078,12 +11623,18 @@ pub mod tracking_server {
         async fn find_message(
             &self,
             request: tonic::Request<super::FindMessageRequest>,
-        ) -> std::result::Result<tonic::Response<super::FindMessageResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::FindMessageResponse>,
+            tonic::Status,
+        >;
         /// Returns how many of a queue's messages were sent, processed and failed.
         async fn describe_processing(
             &self,
             request: tonic::Request<super::DescribeProcessingRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeProcessingResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeProcessingResponse>,
+            tonic::Status,
+        >;
     }
     /// Reports what happened to messages. Any node can handle any call.
     #[derive(Debug)]
@@ -11107,7 +11658,10 @@ pub mod tracking_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -11170,35 +11724,38 @@ pub mod tracking_server {
                 "/kontiki.v1.Tracking/FindMessage" => {
                     server.serve(req, decode::<super::FindMessageRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Tracking>::find_message(&inner, typed_request(request));
+                            let call = <T as Tracking>::find_message(&inner, typed_request(request));
                             erased_response(call.await)
                         })
                     })
                 }
-                "/kontiki.v1.Tracking/DescribeProcessing" => server.serve(
-                    req,
-                    decode::<super::DescribeProcessingRequest>,
-                    |inner, request| {
+                "/kontiki.v1.Tracking/DescribeProcessing" => {
+                    server.serve(req, decode::<super::DescribeProcessingRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call = <T as Tracking>::describe_processing(
-                                &inner,
-                                typed_request(request),
-                            );
+                            let call = <T as Tracking>::describe_processing(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                    })
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -11693,10 +12250,10 @@ pub mod transactions_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Commits units of work, and administers them and Kafka transactions. Any node can handle any call.
     ///
     /// A unit of work is a list of writes that take effect together or not at all. Its outputs are
@@ -11732,13 +12289,14 @@ pub mod transactions_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             TransactionsClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -11779,8 +12337,10 @@ pub mod transactions_client {
         pub async fn commit(
             &mut self,
             request: impl tonic::IntoRequest<super::CommitUnitRequest>,
-        ) -> std::result::Result<tonic::Response<super::CommitUnitResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::CommitUnitResponse>,
+            tonic::Status,
+        > {
             let request = methods::commit.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -11791,8 +12351,10 @@ pub mod transactions_client {
         pub async fn prepare(
             &mut self,
             request: impl tonic::IntoRequest<super::PrepareUnitRequest>,
-        ) -> std::result::Result<tonic::Response<super::PrepareUnitResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::PrepareUnitResponse>,
+            tonic::Status,
+        > {
             let request = methods::prepare.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -11802,8 +12364,10 @@ pub mod transactions_client {
         pub async fn decide(
             &mut self,
             request: impl tonic::IntoRequest<super::DecideTransactionRequest>,
-        ) -> std::result::Result<tonic::Response<super::DecideTransactionResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::DecideTransactionResponse>,
+            tonic::Status,
+        > {
             let request = methods::decide.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -11811,8 +12375,10 @@ pub mod transactions_client {
         pub async fn describe(
             &mut self,
             request: impl tonic::IntoRequest<super::DescribeTransactionRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeTransactionResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeTransactionResponse>,
+            tonic::Status,
+        > {
             let request = methods::describe.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -11820,8 +12386,10 @@ pub mod transactions_client {
         pub async fn list(
             &mut self,
             request: impl tonic::IntoRequest<super::ListTransactionsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListTransactionsResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::ListTransactionsResponse>,
+            tonic::Status,
+        > {
             let request = methods::list.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -11830,8 +12398,10 @@ pub mod transactions_client {
         pub async fn fetch_offsets(
             &mut self,
             request: impl tonic::IntoRequest<super::FetchStableOffsetsRequest>,
-        ) -> std::result::Result<tonic::Response<super::FetchStableOffsetsResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::FetchStableOffsetsResponse>,
+            tonic::Status,
+        > {
             let request = methods::fetch_offsets.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -11840,30 +12410,18 @@ pub mod transactions_client {
     #[allow(non_upper_case_globals)]
     pub mod methods {
         use crate::unary::Method;
-        pub const commit: Method<
-            super::super::CommitUnitRequest,
-            super::super::CommitUnitResponse,
-        > = Method::new("/kontiki.v1.Transactions/Commit");
-        pub const prepare: Method<
-            super::super::PrepareUnitRequest,
-            super::super::PrepareUnitResponse,
-        > = Method::new("/kontiki.v1.Transactions/Prepare");
-        pub const decide: Method<
-            super::super::DecideTransactionRequest,
-            super::super::DecideTransactionResponse,
-        > = Method::new("/kontiki.v1.Transactions/Decide");
-        pub const describe: Method<
-            super::super::DescribeTransactionRequest,
-            super::super::DescribeTransactionResponse,
-        > = Method::new("/kontiki.v1.Transactions/Describe");
-        pub const list: Method<
-            super::super::ListTransactionsRequest,
-            super::super::ListTransactionsResponse,
-        > = Method::new("/kontiki.v1.Transactions/List");
-        pub const fetch_offsets: Method<
-            super::super::FetchStableOffsetsRequest,
-            super::super::FetchStableOffsetsResponse,
-        > = Method::new("/kontiki.v1.Transactions/FetchOffsets");
+        pub const commit: Method<super::super::CommitUnitRequest, super::super::CommitUnitResponse> =
+            Method::new("/kontiki.v1.Transactions/Commit");
+        pub const prepare: Method<super::super::PrepareUnitRequest, super::super::PrepareUnitResponse> =
+            Method::new("/kontiki.v1.Transactions/Prepare");
+        pub const decide: Method<super::super::DecideTransactionRequest, super::super::DecideTransactionResponse> =
+            Method::new("/kontiki.v1.Transactions/Decide");
+        pub const describe: Method<super::super::DescribeTransactionRequest, super::super::DescribeTransactionResponse> =
+            Method::new("/kontiki.v1.Transactions/Describe");
+        pub const list: Method<super::super::ListTransactionsRequest, super::super::ListTransactionsResponse> =
+            Method::new("/kontiki.v1.Transactions/List");
+        pub const fetch_offsets: Method<super::super::FetchStableOffsetsRequest, super::super::FetchStableOffsetsResponse> =
+            Method::new("/kontiki.v1.Transactions/FetchOffsets");
     }
 }
 /// Generated server implementations.
@@ -11874,7 +12432,7 @@ pub mod transactions_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with TransactionsServer.
@@ -11886,7 +12444,10 @@ pub mod transactions_server {
         async fn commit(
             &self,
             request: tonic::Request<super::CommitUnitRequest>,
-        ) -> std::result::Result<tonic::Response<super::CommitUnitResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::CommitUnitResponse>,
+            tonic::Status,
+        >;
         /// Validates and stores a unit of work without making it visible: the first phase of a two-phase
         /// commit. The unit must have an idempotency key. A prepared unit can always be committed. It
         /// never expires, and holds its leases, offsets and key until `Decide`. After UNKNOWN, find the
@@ -11894,30 +12455,45 @@ pub mod transactions_server {
         async fn prepare(
             &self,
             request: tonic::Request<super::PrepareUnitRequest>,
-        ) -> std::result::Result<tonic::Response<super::PrepareUnitResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::PrepareUnitResponse>,
+            tonic::Status,
+        >;
         /// Commits a prepared unit of work, or aborts any undecided transaction. Returns when the decision
         /// has taken effect on all shards. Repeating a decision succeeds; the opposite one fails with
         /// CONFLICT (code 301).
         async fn decide(
             &self,
             request: tonic::Request<super::DecideTransactionRequest>,
-        ) -> std::result::Result<tonic::Response<super::DecideTransactionResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DecideTransactionResponse>,
+            tonic::Status,
+        >;
         /// Describes a transaction or an idempotency key.
         async fn describe(
             &self,
             request: tonic::Request<super::DescribeTransactionRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeTransactionResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeTransactionResponse>,
+            tonic::Status,
+        >;
         /// Lists unfinished transactions in id order, with pagination.
         async fn list(
             &self,
             request: tonic::Request<super::ListTransactionsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListTransactionsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListTransactionsResponse>,
+            tonic::Status,
+        >;
         /// Returns committed offsets of a consumer group, and whether an unfinished transaction may still
         /// change them. Use it to find the position to resume from after a unit has failed.
         async fn fetch_offsets(
             &self,
             request: tonic::Request<super::FetchStableOffsetsRequest>,
-        ) -> std::result::Result<tonic::Response<super::FetchStableOffsetsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::FetchStableOffsetsResponse>,
+            tonic::Status,
+        >;
     }
     /// Commits units of work, and administers them and Kafka transactions. Any node can handle any call.
     ///
@@ -11948,7 +12524,10 @@ pub mod transactions_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -12024,27 +12603,22 @@ pub mod transactions_server {
                         })
                     })
                 }
-                "/kontiki.v1.Transactions/Decide" => server.serve(
-                    req,
-                    decode::<super::DecideTransactionRequest>,
-                    |inner, request| {
+                "/kontiki.v1.Transactions/Decide" => {
+                    server.serve(req, decode::<super::DecideTransactionRequest>, |inner, request| {
                         Box::pin(async move {
                             let call = <T as Transactions>::decide(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
-                "/kontiki.v1.Transactions/Describe" => server.serve(
-                    req,
-                    decode::<super::DescribeTransactionRequest>,
-                    |inner, request| {
+                    })
+                }
+                "/kontiki.v1.Transactions/Describe" => {
+                    server.serve(req, decode::<super::DescribeTransactionRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Transactions>::describe(&inner, typed_request(request));
+                            let call = <T as Transactions>::describe(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
+                    })
+                }
                 "/kontiki.v1.Transactions/List" => {
                     server.serve(req, decode::<super::ListTransactionsRequest>, |inner, request| {
                         Box::pin(async move {
@@ -12053,27 +12627,33 @@ pub mod transactions_server {
                         })
                     })
                 }
-                "/kontiki.v1.Transactions/FetchOffsets" => server.serve(
-                    req,
-                    decode::<super::FetchStableOffsetsRequest>,
-                    |inner, request| {
+                "/kontiki.v1.Transactions/FetchOffsets" => {
+                    server.serve(req, decode::<super::FetchStableOffsetsRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Transactions>::fetch_offsets(&inner, typed_request(request));
+                            let call = <T as Transactions>::fetch_offsets(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                    })
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -12631,10 +13211,10 @@ pub mod access_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Manages users, roles and access rules. Rules are enforced on nodes with `access.enabled`, which
     /// deny everything that no rule allows.
     ///
@@ -12669,13 +13249,14 @@ pub mod access_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             AccessClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -12721,8 +13302,10 @@ pub mod access_client {
         pub async fn create_user(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateUserRequest>,
-        ) -> std::result::Result<tonic::Response<super::CreateUserResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::CreateUserResponse>,
+            tonic::Status,
+        > {
             let request = methods::create_user.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -12730,7 +13313,10 @@ pub mod access_client {
         pub async fn alter_user(
             &mut self,
             request: impl tonic::IntoRequest<super::AlterUserRequest>,
-        ) -> std::result::Result<tonic::Response<super::AlterUserResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::AlterUserResponse>,
+            tonic::Status,
+        > {
             let request = methods::alter_user.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -12738,8 +13324,10 @@ pub mod access_client {
         pub async fn alter_user_limits(
             &mut self,
             request: impl tonic::IntoRequest<super::AlterUserLimitsRequest>,
-        ) -> std::result::Result<tonic::Response<super::AlterUserLimitsResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::AlterUserLimitsResponse>,
+            tonic::Status,
+        > {
             let request = methods::alter_user_limits.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -12747,15 +13335,20 @@ pub mod access_client {
         pub async fn delete_user(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteUserRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteUserResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteUserResponse>,
+            tonic::Status,
+        > {
             let request = methods::delete_user.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         pub async fn list_users(
             &mut self,
             request: impl tonic::IntoRequest<super::ListUsersRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListUsersResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ListUsersResponse>,
+            tonic::Status,
+        > {
             let request = methods::list_users.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -12763,24 +13356,30 @@ pub mod access_client {
         pub async fn create_access_key(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateAccessKeyRequest>,
-        ) -> std::result::Result<tonic::Response<super::CreateAccessKeyResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::CreateAccessKeyResponse>,
+            tonic::Status,
+        > {
             let request = methods::create_access_key.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         pub async fn delete_access_key(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteAccessKeyRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteAccessKeyResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteAccessKeyResponse>,
+            tonic::Status,
+        > {
             let request = methods::delete_access_key.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         pub async fn create_role(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateRoleRequest>,
-        ) -> std::result::Result<tonic::Response<super::CreateRoleResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::CreateRoleResponse>,
+            tonic::Status,
+        > {
             let request = methods::create_role.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -12788,37 +13387,50 @@ pub mod access_client {
         pub async fn delete_role(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteRoleRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteRoleResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteRoleResponse>,
+            tonic::Status,
+        > {
             let request = methods::delete_role.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         pub async fn list_roles(
             &mut self,
             request: impl tonic::IntoRequest<super::ListRolesRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListRolesResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ListRolesResponse>,
+            tonic::Status,
+        > {
             let request = methods::list_roles.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         pub async fn add_rule(
             &mut self,
             request: impl tonic::IntoRequest<super::AddRuleRequest>,
-        ) -> std::result::Result<tonic::Response<super::AddRuleResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::AddRuleResponse>,
+            tonic::Status,
+        > {
             let request = methods::add_rule.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         pub async fn delete_rule(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteRuleRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteRuleResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteRuleResponse>,
+            tonic::Status,
+        > {
             let request = methods::delete_rule.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         pub async fn list_rules(
             &mut self,
             request: impl tonic::IntoRequest<super::ListRulesRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListRulesResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::ListRulesResponse>,
+            tonic::Status,
+        > {
             let request = methods::list_rules.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -12829,56 +13441,32 @@ pub mod access_client {
         use crate::unary::Method;
         pub const who_am_i: Method<super::super::WhoAmIRequest, super::super::WhoAmIResponse> =
             Method::new("/kontiki.v1.Access/WhoAmI");
-        pub const create_user: Method<
-            super::super::CreateUserRequest,
-            super::super::CreateUserResponse,
-        > = Method::new("/kontiki.v1.Access/CreateUser");
-        pub const alter_user: Method<
-            super::super::AlterUserRequest,
-            super::super::AlterUserResponse,
-        > = Method::new("/kontiki.v1.Access/AlterUser");
-        pub const alter_user_limits: Method<
-            super::super::AlterUserLimitsRequest,
-            super::super::AlterUserLimitsResponse,
-        > = Method::new("/kontiki.v1.Access/AlterUserLimits");
-        pub const delete_user: Method<
-            super::super::DeleteUserRequest,
-            super::super::DeleteUserResponse,
-        > = Method::new("/kontiki.v1.Access/DeleteUser");
-        pub const list_users: Method<
-            super::super::ListUsersRequest,
-            super::super::ListUsersResponse,
-        > = Method::new("/kontiki.v1.Access/ListUsers");
-        pub const create_access_key: Method<
-            super::super::CreateAccessKeyRequest,
-            super::super::CreateAccessKeyResponse,
-        > = Method::new("/kontiki.v1.Access/CreateAccessKey");
-        pub const delete_access_key: Method<
-            super::super::DeleteAccessKeyRequest,
-            super::super::DeleteAccessKeyResponse,
-        > = Method::new("/kontiki.v1.Access/DeleteAccessKey");
-        pub const create_role: Method<
-            super::super::CreateRoleRequest,
-            super::super::CreateRoleResponse,
-        > = Method::new("/kontiki.v1.Access/CreateRole");
-        pub const delete_role: Method<
-            super::super::DeleteRoleRequest,
-            super::super::DeleteRoleResponse,
-        > = Method::new("/kontiki.v1.Access/DeleteRole");
-        pub const list_roles: Method<
-            super::super::ListRolesRequest,
-            super::super::ListRolesResponse,
-        > = Method::new("/kontiki.v1.Access/ListRoles");
+        pub const create_user: Method<super::super::CreateUserRequest, super::super::CreateUserResponse> =
+            Method::new("/kontiki.v1.Access/CreateUser");
+        pub const alter_user: Method<super::super::AlterUserRequest, super::super::AlterUserResponse> =
+            Method::new("/kontiki.v1.Access/AlterUser");
+        pub const alter_user_limits: Method<super::super::AlterUserLimitsRequest, super::super::AlterUserLimitsResponse> =
+            Method::new("/kontiki.v1.Access/AlterUserLimits");
+        pub const delete_user: Method<super::super::DeleteUserRequest, super::super::DeleteUserResponse> =
+            Method::new("/kontiki.v1.Access/DeleteUser");
+        pub const list_users: Method<super::super::ListUsersRequest, super::super::ListUsersResponse> =
+            Method::new("/kontiki.v1.Access/ListUsers");
+        pub const create_access_key: Method<super::super::CreateAccessKeyRequest, super::super::CreateAccessKeyResponse> =
+            Method::new("/kontiki.v1.Access/CreateAccessKey");
+        pub const delete_access_key: Method<super::super::DeleteAccessKeyRequest, super::super::DeleteAccessKeyResponse> =
+            Method::new("/kontiki.v1.Access/DeleteAccessKey");
+        pub const create_role: Method<super::super::CreateRoleRequest, super::super::CreateRoleResponse> =
+            Method::new("/kontiki.v1.Access/CreateRole");
+        pub const delete_role: Method<super::super::DeleteRoleRequest, super::super::DeleteRoleResponse> =
+            Method::new("/kontiki.v1.Access/DeleteRole");
+        pub const list_roles: Method<super::super::ListRolesRequest, super::super::ListRolesResponse> =
+            Method::new("/kontiki.v1.Access/ListRoles");
         pub const add_rule: Method<super::super::AddRuleRequest, super::super::AddRuleResponse> =
             Method::new("/kontiki.v1.Access/AddRule");
-        pub const delete_rule: Method<
-            super::super::DeleteRuleRequest,
-            super::super::DeleteRuleResponse,
-        > = Method::new("/kontiki.v1.Access/DeleteRule");
-        pub const list_rules: Method<
-            super::super::ListRulesRequest,
-            super::super::ListRulesResponse,
-        > = Method::new("/kontiki.v1.Access/ListRules");
+        pub const delete_rule: Method<super::super::DeleteRuleRequest, super::super::DeleteRuleResponse> =
+            Method::new("/kontiki.v1.Access/DeleteRule");
+        pub const list_rules: Method<super::super::ListRulesRequest, super::super::ListRulesResponse> =
+            Method::new("/kontiki.v1.Access/ListRules");
     }
 }
 /// Generated server implementations.
@@ -12889,7 +13477,7 @@ pub mod access_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with AccessServer.
@@ -12903,48 +13491,78 @@ pub mod access_server {
         async fn create_user(
             &self,
             request: tonic::Request<super::CreateUserRequest>,
-        ) -> std::result::Result<tonic::Response<super::CreateUserResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::CreateUserResponse>,
+            tonic::Status,
+        >;
         /// Changes a user. Users who authenticated with their password may always change that password.
         async fn alter_user(
             &self,
             request: tonic::Request<super::AlterUserRequest>,
-        ) -> std::result::Result<tonic::Response<super::AlterUserResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::AlterUserResponse>,
+            tonic::Status,
+        >;
         /// Changes individual quota limits of a user and leaves the others unchanged.
         async fn alter_user_limits(
             &self,
             request: tonic::Request<super::AlterUserLimitsRequest>,
-        ) -> std::result::Result<tonic::Response<super::AlterUserLimitsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::AlterUserLimitsResponse>,
+            tonic::Status,
+        >;
         /// Deletes a user, and the rules, ACLs and permissions that allow it something. Denials are kept.
         async fn delete_user(
             &self,
             request: tonic::Request<super::DeleteUserRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteUserResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteUserResponse>,
+            tonic::Status,
+        >;
         async fn list_users(
             &self,
             request: tonic::Request<super::ListUsersRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListUsersResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListUsersResponse>,
+            tonic::Status,
+        >;
         /// Creates an access key for an application. The secret is returned only once.
         async fn create_access_key(
             &self,
             request: tonic::Request<super::CreateAccessKeyRequest>,
-        ) -> std::result::Result<tonic::Response<super::CreateAccessKeyResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::CreateAccessKeyResponse>,
+            tonic::Status,
+        >;
         async fn delete_access_key(
             &self,
             request: tonic::Request<super::DeleteAccessKeyRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteAccessKeyResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteAccessKeyResponse>,
+            tonic::Status,
+        >;
         async fn create_role(
             &self,
             request: tonic::Request<super::CreateRoleRequest>,
-        ) -> std::result::Result<tonic::Response<super::CreateRoleResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::CreateRoleResponse>,
+            tonic::Status,
+        >;
         /// Deletes a role. Fails if a user has the role or a rule refers to it.
         async fn delete_role(
             &self,
             request: tonic::Request<super::DeleteRoleRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteRoleResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteRoleResponse>,
+            tonic::Status,
+        >;
         async fn list_roles(
             &self,
             request: tonic::Request<super::ListRolesRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListRolesResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListRolesResponse>,
+            tonic::Status,
+        >;
         async fn add_rule(
             &self,
             request: tonic::Request<super::AddRuleRequest>,
@@ -12952,11 +13570,17 @@ pub mod access_server {
         async fn delete_rule(
             &self,
             request: tonic::Request<super::DeleteRuleRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteRuleResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteRuleResponse>,
+            tonic::Status,
+        >;
         async fn list_rules(
             &self,
             request: tonic::Request<super::ListRulesRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListRulesResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListRulesResponse>,
+            tonic::Status,
+        >;
     }
     /// Manages users, roles and access rules. Rules are enforced on nodes with `access.enabled`, which
     /// deny everything that no rule allows.
@@ -12986,7 +13610,10 @@ pub mod access_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -13073,8 +13700,7 @@ pub mod access_server {
                 "/kontiki.v1.Access/AlterUserLimits" => {
                     server.serve(req, decode::<super::AlterUserLimitsRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Access>::alter_user_limits(&inner, typed_request(request));
+                            let call = <T as Access>::alter_user_limits(&inner, typed_request(request));
                             erased_response(call.await)
                         })
                     })
@@ -13098,8 +13724,7 @@ pub mod access_server {
                 "/kontiki.v1.Access/CreateAccessKey" => {
                     server.serve(req, decode::<super::CreateAccessKeyRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Access>::create_access_key(&inner, typed_request(request));
+                            let call = <T as Access>::create_access_key(&inner, typed_request(request));
                             erased_response(call.await)
                         })
                     })
@@ -13107,8 +13732,7 @@ pub mod access_server {
                 "/kontiki.v1.Access/DeleteAccessKey" => {
                     server.serve(req, decode::<super::DeleteAccessKeyRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Access>::delete_access_key(&inner, typed_request(request));
+                            let call = <T as Access>::delete_access_key(&inner, typed_request(request));
                             erased_response(call.await)
                         })
                     })
@@ -13161,16 +13785,25 @@ pub mod access_server {
                         })
                     })
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -13899,10 +14532,10 @@ pub mod cluster_client {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Cluster administration: nodes, shards (Raft groups), replica placement and leadership.
     #[derive(Debug, Clone)]
     pub struct ClusterClient<T> {
@@ -13931,13 +14564,14 @@ pub mod cluster_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             ClusterClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -13975,8 +14609,10 @@ pub mod cluster_client {
         pub async fn describe_cluster(
             &mut self,
             request: impl tonic::IntoRequest<super::DescribeClusterRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeClusterResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeClusterResponse>,
+            tonic::Status,
+        > {
             let request = methods::describe_cluster.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -13985,7 +14621,10 @@ pub mod cluster_client {
         pub async fn add_node(
             &mut self,
             request: impl tonic::IntoRequest<super::AddNodeRequest>,
-        ) -> std::result::Result<tonic::Response<super::AddNodeResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::AddNodeResponse>,
+            tonic::Status,
+        > {
             let request = methods::add_node.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -13994,8 +14633,10 @@ pub mod cluster_client {
         pub async fn remove_node(
             &mut self,
             request: impl tonic::IntoRequest<super::RemoveNodeRequest>,
-        ) -> std::result::Result<tonic::Response<super::RemoveNodeResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::RemoveNodeResponse>,
+            tonic::Status,
+        > {
             let request = methods::remove_node.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -14003,7 +14644,10 @@ pub mod cluster_client {
         pub async fn keep_node(
             &mut self,
             request: impl tonic::IntoRequest<super::KeepNodeRequest>,
-        ) -> std::result::Result<tonic::Response<super::KeepNodeResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::KeepNodeResponse>,
+            tonic::Status,
+        > {
             let request = methods::keep_node.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -14011,7 +14655,10 @@ pub mod cluster_client {
         pub async fn move_shard(
             &mut self,
             request: impl tonic::IntoRequest<super::MoveShardRequest>,
-        ) -> std::result::Result<tonic::Response<super::MoveShardResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::MoveShardResponse>,
+            tonic::Status,
+        > {
             let request = methods::move_shard.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -14019,8 +14666,10 @@ pub mod cluster_client {
         pub async fn transfer_leadership(
             &mut self,
             request: impl tonic::IntoRequest<super::TransferLeadershipRequest>,
-        ) -> std::result::Result<tonic::Response<super::TransferLeadershipResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::TransferLeadershipResponse>,
+            tonic::Status,
+        > {
             let request = methods::transfer_leadership.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -14031,7 +14680,10 @@ pub mod cluster_client {
         pub async fn add_shards(
             &mut self,
             request: impl tonic::IntoRequest<super::AddShardsRequest>,
-        ) -> std::result::Result<tonic::Response<super::AddShardsResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::AddShardsResponse>,
+            tonic::Status,
+        > {
             let request = methods::add_shards.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -14039,7 +14691,10 @@ pub mod cluster_client {
         pub async fn rebalance(
             &mut self,
             request: impl tonic::IntoRequest<super::RebalanceRequest>,
-        ) -> std::result::Result<tonic::Response<super::RebalanceResponse>, tonic::Status> {
+        ) -> std::result::Result<
+            tonic::Response<super::RebalanceResponse>,
+            tonic::Status,
+        > {
             let request = methods::rebalance.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -14049,8 +14704,10 @@ pub mod cluster_client {
         pub async fn raise_feature_level(
             &mut self,
             request: impl tonic::IntoRequest<super::RaiseFeatureLevelRequest>,
-        ) -> std::result::Result<tonic::Response<super::RaiseFeatureLevelResponse>, tonic::Status>
-        {
+        ) -> std::result::Result<
+            tonic::Response<super::RaiseFeatureLevelResponse>,
+            tonic::Status,
+        > {
             let request = methods::raise_feature_level.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
@@ -14059,38 +14716,24 @@ pub mod cluster_client {
     #[allow(non_upper_case_globals)]
     pub mod methods {
         use crate::unary::Method;
-        pub const describe_cluster: Method<
-            super::super::DescribeClusterRequest,
-            super::super::DescribeClusterResponse,
-        > = Method::new("/kontiki.v1.Cluster/DescribeCluster");
+        pub const describe_cluster: Method<super::super::DescribeClusterRequest, super::super::DescribeClusterResponse> =
+            Method::new("/kontiki.v1.Cluster/DescribeCluster");
         pub const add_node: Method<super::super::AddNodeRequest, super::super::AddNodeResponse> =
             Method::new("/kontiki.v1.Cluster/AddNode");
-        pub const remove_node: Method<
-            super::super::RemoveNodeRequest,
-            super::super::RemoveNodeResponse,
-        > = Method::new("/kontiki.v1.Cluster/RemoveNode");
+        pub const remove_node: Method<super::super::RemoveNodeRequest, super::super::RemoveNodeResponse> =
+            Method::new("/kontiki.v1.Cluster/RemoveNode");
         pub const keep_node: Method<super::super::KeepNodeRequest, super::super::KeepNodeResponse> =
             Method::new("/kontiki.v1.Cluster/KeepNode");
-        pub const move_shard: Method<
-            super::super::MoveShardRequest,
-            super::super::MoveShardResponse,
-        > = Method::new("/kontiki.v1.Cluster/MoveShard");
-        pub const transfer_leadership: Method<
-            super::super::TransferLeadershipRequest,
-            super::super::TransferLeadershipResponse,
-        > = Method::new("/kontiki.v1.Cluster/TransferLeadership");
-        pub const add_shards: Method<
-            super::super::AddShardsRequest,
-            super::super::AddShardsResponse,
-        > = Method::new("/kontiki.v1.Cluster/AddShards");
-        pub const rebalance: Method<
-            super::super::RebalanceRequest,
-            super::super::RebalanceResponse,
-        > = Method::new("/kontiki.v1.Cluster/Rebalance");
-        pub const raise_feature_level: Method<
-            super::super::RaiseFeatureLevelRequest,
-            super::super::RaiseFeatureLevelResponse,
-        > = Method::new("/kontiki.v1.Cluster/RaiseFeatureLevel");
+        pub const move_shard: Method<super::super::MoveShardRequest, super::super::MoveShardResponse> =
+            Method::new("/kontiki.v1.Cluster/MoveShard");
+        pub const transfer_leadership: Method<super::super::TransferLeadershipRequest, super::super::TransferLeadershipResponse> =
+            Method::new("/kontiki.v1.Cluster/TransferLeadership");
+        pub const add_shards: Method<super::super::AddShardsRequest, super::super::AddShardsResponse> =
+            Method::new("/kontiki.v1.Cluster/AddShards");
+        pub const rebalance: Method<super::super::RebalanceRequest, super::super::RebalanceResponse> =
+            Method::new("/kontiki.v1.Cluster/Rebalance");
+        pub const raise_feature_level: Method<super::super::RaiseFeatureLevelRequest, super::super::RaiseFeatureLevelResponse> =
+            Method::new("/kontiki.v1.Cluster/RaiseFeatureLevel");
     }
 }
 /// Generated server implementations.
@@ -14101,7 +14744,7 @@ pub mod cluster_server {
         missing_docs,
         clippy::wildcard_imports,
         clippy::let_unit_value,
-        clippy::double_must_use
+        clippy::double_must_use,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with ClusterServer.
@@ -14110,7 +14753,10 @@ pub mod cluster_server {
         async fn describe_cluster(
             &self,
             request: tonic::Request<super::DescribeClusterRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeClusterResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeClusterResponse>,
+            tonic::Status,
+        >;
         /// Adds a node, which can then be assigned shards. A node configured with the addresses of cluster
         /// members adds itself when it starts.
         async fn add_node(
@@ -14122,22 +14768,34 @@ pub mod cluster_server {
         async fn remove_node(
             &self,
             request: tonic::Request<super::RemoveNodeRequest>,
-        ) -> std::result::Result<tonic::Response<super::RemoveNodeResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::RemoveNodeResponse>,
+            tonic::Status,
+        >;
         /// Cancels the removal of a node. The node keeps the shards that have not moved yet.
         async fn keep_node(
             &self,
             request: tonic::Request<super::KeepNodeRequest>,
-        ) -> std::result::Result<tonic::Response<super::KeepNodeResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::KeepNodeResponse>,
+            tonic::Status,
+        >;
         /// Moves a shard's replicas to the given nodes. New replicas catch up before old ones are removed.
         async fn move_shard(
             &self,
             request: tonic::Request<super::MoveShardRequest>,
-        ) -> std::result::Result<tonic::Response<super::MoveShardResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::MoveShardResponse>,
+            tonic::Status,
+        >;
         /// Requests that a shard's leader transfer its leadership to another replica.
         async fn transfer_leadership(
             &self,
             request: tonic::Request<super::TransferLeadershipRequest>,
-        ) -> std::result::Result<tonic::Response<super::TransferLeadershipResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::TransferLeadershipResponse>,
+            tonic::Status,
+        >;
         /// Adds shards on the nodes with the fewest replicas, and waits until they serve. Existing
         /// partitions stay on their shards until RebalancePartitions moves them. Idempotent. Fails with
         /// INVALID (code 1330) if the cluster has more shards than `total`. After UNKNOWN (code 1332),
@@ -14145,19 +14803,28 @@ pub mod cluster_server {
         async fn add_shards(
             &self,
             request: tonic::Request<super::AddShardsRequest>,
-        ) -> std::result::Result<tonic::Response<super::AddShardsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::AddShardsResponse>,
+            tonic::Status,
+        >;
         /// Distributes shards and leaders evenly across the nodes. Returns the moves that it started.
         async fn rebalance(
             &self,
             request: tonic::Request<super::RebalanceRequest>,
-        ) -> std::result::Result<tonic::Response<super::RebalanceResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::RebalanceResponse>,
+            tonic::Status,
+        >;
         /// Raises the feature level, enabling features that older releases do not support. Every node must
         /// support the level; otherwise the call fails with CONFLICT (code 207) and names a node that does
         /// not. The level cannot be lowered.
         async fn raise_feature_level(
             &self,
             request: tonic::Request<super::RaiseFeatureLevelRequest>,
-        ) -> std::result::Result<tonic::Response<super::RaiseFeatureLevelResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::RaiseFeatureLevelResponse>,
+            tonic::Status,
+        >;
     }
     /// Cluster administration: nodes, shards (Raft groups), replica placement and leadership.
     #[derive(Debug)]
@@ -14181,7 +14848,10 @@ pub mod cluster_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -14244,8 +14914,7 @@ pub mod cluster_server {
                 "/kontiki.v1.Cluster/DescribeCluster" => {
                     server.serve(req, decode::<super::DescribeClusterRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Cluster>::describe_cluster(&inner, typed_request(request));
+                            let call = <T as Cluster>::describe_cluster(&inner, typed_request(request));
                             erased_response(call.await)
                         })
                     })
@@ -14282,17 +14951,14 @@ pub mod cluster_server {
                         })
                     })
                 }
-                "/kontiki.v1.Cluster/TransferLeadership" => server.serve(
-                    req,
-                    decode::<super::TransferLeadershipRequest>,
-                    |inner, request| {
+                "/kontiki.v1.Cluster/TransferLeadership" => {
+                    server.serve(req, decode::<super::TransferLeadershipRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Cluster>::transfer_leadership(&inner, typed_request(request));
+                            let call = <T as Cluster>::transfer_leadership(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
+                    })
+                }
                 "/kontiki.v1.Cluster/AddShards" => {
                     server.serve(req, decode::<super::AddShardsRequest>, |inner, request| {
                         Box::pin(async move {
@@ -14309,27 +14975,33 @@ pub mod cluster_server {
                         })
                     })
                 }
-                "/kontiki.v1.Cluster/RaiseFeatureLevel" => server.serve(
-                    req,
-                    decode::<super::RaiseFeatureLevelRequest>,
-                    |inner, request| {
+                "/kontiki.v1.Cluster/RaiseFeatureLevel" => {
+                    server.serve(req, decode::<super::RaiseFeatureLevelRequest>, |inner, request| {
                         Box::pin(async move {
-                            let call =
-                                <T as Cluster>::raise_feature_level(&inner, typed_request(request));
+                            let call = <T as Cluster>::raise_feature_level(&inner, typed_request(request));
                             erased_response(call.await)
                         })
-                    },
-                ),
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                    })
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }

@@ -266,16 +266,16 @@ impl Planner<'_> {
     }
 
     fn check_encryption(&self, command: &Command) -> Result<(), Error> {
-        let check = |stored, labels| self.session.check_encryption(stored, labels);
         if let Command::CreateTopic(CreateTopic { queue: Some(queue), .. }) = command {
-            check(None, &queue.labels)
+            self.session.check_encryption(None, &queue.labels)
         } else if let Command::AlterTopic(AlterTopic { topic, queue: Some(queue), .. }) = command {
             let stored = self.catalog.topic(*topic).and_then(|it| it.queue.as_ref());
-            check(stored.map(|it| &it.labels), &queue.labels)
+            self.session.check_encryption(stored.map(|it| &it.labels), &queue.labels)
         } else if let Command::CreateExchange(create) = command {
-            check(None, &create.labels)
+            self.session.check_encryption(None, &create.labels)
         } else if let Command::AlterExchange(alter) = command {
-            check(self.catalog.exchange(&alter.name).map(|it| &it.labels), &alter.labels)
+            let stored = self.catalog.exchange(&alter.name);
+            self.session.check_encryption(stored.as_ref().map(|it| &it.labels), &alter.labels)
         } else {
             Ok(())
         }
