@@ -31,8 +31,11 @@ TYPES = {
 TRANSIENT = re.compile(
     r"\.(attention|problems|silent|nodes\[\]\.notes|series\.\w+)\[\]|\.protocols\."
 )
-# The settings that the changelog lists as deleted.
-DELETED = {"$.access.certificate_administrators boolean", "$.access.token_split_roles null"}
+# The fields that the changelog lists as deleted, by the start of their request.
+DELETED = {
+    "": re.compile(r"\$\.access\.(certificate_administrators|token_split_roles) "),
+    "GET /api/access/check?": re.compile(r"\$\.(basis|role|rule)\b"),
+}
 
 
 def fields(value: object, path: str = "$") -> Iterator[str]:
@@ -90,7 +93,8 @@ def check(cluster: Cluster) -> list[str]:
     problems = []
     variables = {"TRANSACTION": cluster.fixture("transaction")}
     for request, *lines in requests(cluster):
-        released = [line for line in lines if line not in DELETED]
+        deleted = [it for start, it in DELETED.items() if request.startswith(start)]
+        released = [line for line in lines if not any(it.match(line) for it in deleted)]
         deadline = time.monotonic() + TIMEOUT_S
         # Statistics are null or absent until the nodes have sampled them.
         while released := missing(released, observe(cluster, request, variables)):

@@ -49,7 +49,7 @@ pub struct Port {
     clusters: Vec<Defaults>,
 }
 
-/// What a running process reports on one link.
+/// The report of a running process on one link.
 pub(crate) enum Report {
     Status(Status),
     /// The process has refused to tell more than whether the link is ready.

@@ -134,6 +134,12 @@ pub struct Broker {
     pub(crate) responders: Arc<Responders>,
 }
 
+/// Gives the cluster's health the problems that only other services can find.
+fn report_to_health(cluster: &Cluster, auth: Authenticator, stores: Arc<kontiki_events::Events>) {
+    cluster.report_issuers(Box::new(move || (auth.key_failures(), auth.keyless_issuers())));
+    cluster.report_unenforced_rules(Box::new(move || stores.unenforced_rules()));
+}
+
 impl Broker {
     /// Prepares a node. Run the committer on a thread of its own before [`run`](Self::run).
     ///
@@ -179,15 +185,12 @@ impl Broker {
         })?;
         let auth = Authenticator::new(&node, start.access).map_err(StartError::Access)?;
         auth.set_sqs_account(start.sqs_account);
-        let access = auth.clone();
-        cluster.report_issuers(Box::new(move || (access.key_failures(), access.keyless_issuers())));
         let topics = Arc::new(Topics::new(&node));
         let log = Log::new(&node, &topics);
         let queues = Queues::new(&node, &topics, &events, kontiki_access::readable_subjects);
         let groups = Groups::new(&node, &log);
         let stores = kontiki_events::Events::new(&node, &topics);
-        let reporter = Arc::clone(&stores);
-        cluster.report_unenforced_rules(Box::new(move || reporter.unenforced_rules()));
+        report_to_health(&cluster, auth.clone(), Arc::clone(&stores));
         let lookups = Lookups::new(&node, &groups);
         let tracking = kontiki_tracking::Tracking::new(&node);
         let transactions = Transactions::new(&node, &log, &queues, &groups, &stores);

@@ -389,7 +389,7 @@ mod tests {
     fn error_names_the_invalid_flag() {
         let settings = SettingArgs { node_id: Some("three".to_owned()), ..SettingArgs::default() };
         let text = settings.load().expect_err("the id is not a number").to_string();
-        assert!(text.starts_with("--node-id: node.id = \"three\": "), "{text}");
+        assert!(text.starts_with("--node-id: node.id: ") && text.contains("three"), "{text}");
         let settings = SettingArgs { set: vec!["raft".to_owned()], ..SettingArgs::default() };
         let text = settings.load().expect_err("the value is missing").to_string();
         assert_eq!(text, "--set raft: must be KEY=VALUE, such as raft.heartbeat_ms=100");

@@ -76,8 +76,8 @@ fn sample_message(name: &str, messages: &[(String, &DescriptorProto)], depth: us
     let mut bytes = BytesMut::new();
     let mut chosen = Vec::new();
     for field in &message.field {
-        // Omit this field: it is valid only for some kinds of exchange.
-        if field.name() == "hash_header" {
+        // Omit these fields: they are valid only for some kinds of exchange or login.
+        if matches!(field.name(), "hash_header" | "token_roles") {
             continue;
         }
         // Set only the first field of a oneof.

@@ -92,6 +92,6 @@ async fn a_name_with_colons_logs_in_with_a_certificate_or_an_access_key() {
     for credentials in [Credentials::Certificate(name), key] {
         let client = auth.authenticate(credentials, None).await.unwrap().client;
         assert_eq!(client.principal().name(), name);
-        assert_eq!(client.roles(), [role]);
+        assert_eq!(client.listed_roles(), [role]);
     }
 }

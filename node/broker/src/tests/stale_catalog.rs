@@ -137,7 +137,7 @@ async fn an_isolated_node_permits_only_describing_the_cluster() {
     let cluster = three_nodes(Options::default()).await;
     let (leader, number, isolated) = roles(&cluster);
     let roles = vec!["administrator".to_owned()];
-    let user = NewUser { name: "ann".to_owned(), roles, ..NewUser::default() };
+    let user = NewUser { name: "CN=ann".to_owned(), roles, ..NewUser::default() };
     leader.session.create_user(user).await.unwrap();
     let ann = authenticator(isolated)
         .authenticate(Credentials::Certificate("ann"), None)

@@ -37,7 +37,7 @@ calls! {
 async fn who_am_i(service: &Service, _: v1::WhoAmIRequest) -> Result<v1::WhoAmIResponse, Error> {
     service.session.who_am_i()?;
     let client = service.session.client();
-    let (name, roles) = (client.principal().name().to_owned(), client.roles().to_vec());
+    let (name, roles) = (client.principal().name().to_owned(), client.listed_roles());
     Ok(v1::WhoAmIResponse { name, roles })
 }
 

@@ -102,6 +102,12 @@ impl Client {
         &self.identity.roles
     }
 
+    /// Returns the roles that are shown to the client: all but the marker of a certificate.
+    #[must_use]
+    pub fn listed_roles(&self) -> Vec<String> {
+        self.roles().iter().filter(|role| *role != CERTIFICATE).cloned().collect()
+    }
+
     /// Returns the name of the user whose rights the client has. `None` for a token or certificate
     /// that only has the name of a user, and is somebody else.
     #[must_use]

@@ -11,7 +11,7 @@ use kontiki_state::catalog::host;
 use crate::grants::{Grants, applies_to};
 use crate::{Authenticator, Client, LoginKind, format_acl, format_rule, is_certificate_user};
 
-/// What the cluster stores about a name.
+/// The user, rules and permissions that the cluster stores for a name.
 #[derive(Debug, Clone)]
 pub struct UserAccess {
     /// The stored user; `None` for a name that only a file, certificate or token defines.

@@ -64,8 +64,8 @@ impl Inheritance {
     }
 }
 
-/// Checks that `owner` may take over the feed `name`. The owner of a feed with wildcards inherits no
-/// denials, so it would get the denied records that the feed has already copied.
+/// Checks that `owner` may take over the feed `name`. The owner of a feed with wildcards inherits
+/// no denials, so it would get the denied records that the feed has already copied.
 ///
 /// # Errors
 /// A rule denies the new owner a topic that the feed matches.

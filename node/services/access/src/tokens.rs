@@ -95,7 +95,8 @@ fn algorithm(header: &Value) -> Result<Algorithm, String> {
     let named = header["alg"].as_str().and_then(|name| name.parse().ok());
     supported().find(|it| Some(*it) == named).ok_or_else(|| {
         format!(
-            "its signature algorithm is {}, which is not supported: have the issuer use one of {:?}",
+            "its signature algorithm is {}, which is not supported: have the issuer use one of \
+             {:?}",
             quoted(&header["alg"]),
             Vec::from_iter(supported())
         )

@@ -16,6 +16,8 @@ const PASSWORD: &str = "correct horse";
 const RETRY_TIMEOUT_MS: u64 = 60_000;
 /// Basic authentication header for the user `busy` with `PASSWORD`.
 const BUSY: &str = "Basic YnVzeTpjb3JyZWN0IGhvcnNl";
+/// The same for the user `calm`.
+const CALM: &str = "Basic Y2FsbTpjb3JyZWN0IGhvcnNl";
 
 /// Returns a client for `user` that retries for `retry_timeout_ms`.
 fn client(cluster: &Cluster, user: &str, retry_timeout_ms: u64) -> Client {
@@ -92,8 +94,8 @@ async fn request_quota_throttles_only_its_user() {
     }
     // The quota lets the first 50 requests through at once; the other 100 take two seconds.
     assert!(started.elapsed() >= Duration::from_secs(2), "{:?}", started.elapsed());
-    let metrics =
-        http::get(cluster.nodes[0].spec.http, "/metrics").await.expect("the node responds").1;
+    let login = format!("Authorization: {CALM}\r\n");
+    let metrics = http::get_with(cluster.nodes[0].spec.http, "/metrics", &login).await.unwrap().1;
     // Other request types have this series too, with the value 0.
     let mut counted = metrics.lines().filter(|line| !line.ends_with(" 0"));
     let throttled = counted.find(|line| line.contains("outcome=\"throttled\""));

@@ -20,6 +20,9 @@ async fn a_denied_topic_cannot_be_read_through_a_feed_or_its_dead_letters() {
         node.create_queue("other", &[("dead_letter", "parked")]).await;
         bind(&node, "failed", "archive", "").await;
         node.session.create_feed(pattern_feed(pattern)).await.unwrap();
+        let (name, password) = ("ann".to_owned(), "correct horse".to_owned());
+        let new = kontiki_access::NewUser { name, password, ..Default::default() };
+        node.session.create_user(new).await.unwrap();
         let consumer = ann(&node, &["allow all any *", "deny write topic t"]).await;
         assert!(Right::ALL.iter().all(|it| consumer.client().allowed(*it, Kind::Queue, "q")));
 
@@ -31,7 +34,8 @@ async fn a_denied_topic_cannot_be_read_through_a_feed_or_its_dead_letters() {
             let (right, kind) = (Right::Read, Kind::Queue);
             let question = Question { user: "ann", login: None, right, kind, name: queue };
             let reason = authenticator(&node).explain(&question).reason;
-            assert!(reason.ends_with("rule 3: deny ann read topic t"), "{reason}");
+            assert!(reason.starts_with("a feed passes on"), "{reason}");
+            assert!(reason.ends_with(": deny ann read topic t"), "{reason}");
         }
         assert!(is_permitted(denied.peek("other", 0, 1).await));
         assert!(!is_permitted(denied.delete_exchange("failed", false).await));

@@ -36,16 +36,18 @@ async fn a_check_names_the_deciding_rule_or_role() {
     change(&node, "role/create", json!({ "name": "crew" })).await;
     node.create_user("ann", "correct horse", &["crew"]).await;
     node.create_user("bob", "", &["reader"]).await;
-    add_rule(&node, true, json!({ "role": "crew" }), "write", "jobs.*").await;
+    let crew = add_rule(&node, true, json!({ "role": "crew" }), "write", "jobs.*").await;
     let deny = add_rule(&node, false, json!("everybody"), "write", "jobs.old").await;
-    add_rule(&node, true, json!({ "user": "ann" }), "read", "jobs.old").await;
-    add_rule(&node, true, json!({ "user": "CN=root" }), "read", "jobs.old").await;
-    let by_crew = "true password: rule 1 allows it: allow role:crew write queue jobs.*";
+    let ann = add_rule(&node, true, json!({ "user": "ann" }), "read", "jobs.old").await;
+    let root = add_rule(&node, true, json!({ "user": "CN=root" }), "read", "jobs.old").await;
+    let [crew, denial, ann, root] = [&crew, &deny, &ann, &root].map(|it| it.as_str().unwrap());
+    let by_crew =
+        &*format!("true password: rule {crew} allows it: allow role:crew write queue jobs.*");
     for (user, right, queue, expected) in [
         ("ann", "write", "jobs.new", by_crew),
         ("ann", "describe", "jobs.new", by_crew),
-        ("ann", "write", "jobs.old", "false password: rule 2 denies it"),
-        ("ann", "describe", "jobs.old", "true password: rule 3 allows it"),
+        ("ann", "write", "jobs.old", &format!("false password: rule {denial} denies it")),
+        ("ann", "describe", "jobs.old", &format!("true password: rule {ann} allows it")),
         ("ann", "read", "jobs.new", "false password: nothing allows it"),
         ("ann&login=certificate", "read", "jobs.old", "false certificate: the login is refused"),
         ("ann&login=access-key", "read", "jobs.old", "false access-key: the login is refused"),
@@ -53,7 +55,7 @@ async fn a_check_names_the_deciding_rule_or_role() {
         ("bob", "read", "jobs.new", "true certificate: the built-in role reader"),
         ("root", "write", "jobs.old", "true password: the built-in role administrator"),
         ("root&login=certificate", "read", "jobs.new", "false certificate: nothing allows it; "),
-        ("CN%3Droot", "read", "jobs.old", "true certificate: rule 4 allows it"),
+        ("CN%3Droot", "read", "jobs.old", &format!("true certificate: rule {root} allows it")),
     ] {
         check(&node, user, right, queue, expected).await;
     }

@@ -70,6 +70,8 @@ async fn tags_and_permissions_control_access() {
 
 #[tokio::test]
 async fn changes_and_denials_are_audited() {
+    const WRONG_PASSWORD: &str = "anonymous amqp login user ann denied: authentication failed for \
+                                  \"ann\": wrong password or unknown user";
     let mut file = kontiki_broker::testing::AuditFile::default();
     let node = node::node_with(file.options()).await;
     assert_eq!(node.call(ROOT, "POST definitions", EXPORT).await.0, 200);
@@ -83,7 +85,7 @@ async fn changes_and_denials_are_audited() {
         (ANN, "GET queues", None),
         (ANN, "GET exchanges", None),
         (ANN, "GET connections", None),
-        ("ann:wrong", "GET whoami", Some("anonymous amqp login user ann denied: ")),
+        ("ann:wrong", "GET whoami", Some(WRONG_PASSWORD)),
         (ANN, "DELETE users/max", Some("ann amqp DELETE path /api/users/max denied: ")),
         (ANN, "GET queues/%2F", Some("ann amqp open_vhost vhost / denied: ")),
         (

@@ -124,17 +124,19 @@ async fn passwords_and_tokens_have_the_rights_of_their_user() {
         access::Options { password_iterations: 4_096, ..tokens::options(directory.path()) };
     let start = testing::start(&Disk::new(), tokens::FIRST_EXPIRES_MS - 3_600_000);
     let node = serve(testing::TestNode::start(BrokerConfig { access, ..start }).await).await;
-    node.create_user("ann", "correct horse", &[]).await;
-    let rule = Rule {
-        subject: RuleSubject::User("ann".to_owned()),
-        allow: true,
-        rights: Rights::of(&[Right::Write]),
-        kind: Some(Kind::Subject),
-        names: ResourceNames::Exact("own".to_owned()),
-    };
-    node.session().add_rule(rule).await.unwrap();
+    node.create_user("bob", "correct horse", &[]).await;
+    for user in ["ann", "bob"] {
+        let rule = Rule {
+            subject: RuleSubject::User(user.to_owned()),
+            allow: true,
+            rights: Rights::of(&[Right::Write]),
+            kind: Some(Kind::Subject),
+            names: ResourceNames::Exact("own".to_owned()),
+        };
+        node.session().add_rule(rule).await.unwrap();
+    }
     let body = record(&[]).to_string();
-    for header in [basic("ann:correct horse"), format!("Authorization: Bearer {}", tokens::FIRST)] {
+    for header in [basic("bob:correct horse"), format!("Authorization: Bearer {}", tokens::FIRST)] {
         let headers = [header.as_str()];
         let own = node.send(&headers, "POST /subjects/own/versions", body.as_bytes()).await;
         assert_eq!(own.status, 200, "{}", own.text);
@@ -142,7 +144,7 @@ async fn passwords_and_tokens_have_the_rights_of_their_user() {
         assert_eq!((other.status, other.json()["error_code"].as_u64()), (403, Some(40301)));
         assert_eq!(node.send(&headers, "GET /associations", b"").await.status, 404);
     }
-    for header in [basic("ann:wrong").as_str(), "Authorization: Bearer wrong", "Accept: */*"] {
+    for header in [basic("bob:wrong").as_str(), "Authorization: Bearer wrong", "Accept: */*"] {
         let response = node.send(&[header], "GET /subjects", b"").await;
         assert_eq!(response.status, 401, "{header}");
         assert!(response.head.contains("www-authenticate: basic"));

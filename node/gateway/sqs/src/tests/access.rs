@@ -284,7 +284,7 @@ async fn changes_and_denials_are_audited() {
     assert!(entries[0].starts_with("root sqs create_queue queue jobs ok: "), "{entries:#?}");
     assert_eq!(entries[1..], ["eve sqs SendMessage queue jobs denied: "]);
     assert_eq!(node.call("ListQueues", "").await.outcome(), "403 MissingAuthenticationToken");
-    assert_eq!(file.take(&node.broker), ["anonymous sqs login user  denied: "]);
+    assert_eq!(file.take(&node.broker), ["anonymous sqs login user  denied: invalid signature"]);
 }
 
 #[tokio::test]
