@@ -176,7 +176,7 @@ def test_dev_stays_on_loopback_without_the_flag(engine: Engine) -> None:
 
 def test_a_server_cannot_be_told_an_address(engine: Engine) -> None:
     flags = "--node-id=1 --initial-members=1=127.0.0.1:9641 --http-listen=0.0.0.0:9642"
-    command = ["server", *flags.split(), "--set=cluster.founding_wait_ms=0"]
+    command = ["server", *flags.split(), "--insecure", "--set=cluster.founding_wait_ms=0"]
     container = Container(engine, command, VARIABLES).start()
     url = f"http://localhost:{container.ports[9642]}/readyz"
     wait_until(lambda: requests.get(url).ok, retry_on=(requests.ConnectionError,))

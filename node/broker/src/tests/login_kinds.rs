@@ -138,6 +138,22 @@ async fn deleting_a_user_deletes_its_allow_rules_and_keeps_its_deny_rules() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_user_is_not_deleted_while_a_policy_allows_it() {
+    let node = node().await;
+    for (name, effect) in [("ann", "Allow"), ("bob", "Deny")] {
+        let policy = format!(
+            r#"{{"Statement": {{"Effect": "{effect}", "Action": "sqs:SendMessage",
+                "Principal": {{"AWS": "arn:aws:iam::000000000000:user/{name}"}}}}}}"#
+        );
+        node.create_queue(&format!("for-{name}"), &[("label.sqs.Policy", &policy)]).await;
+        node.session.create_user(user(name, PASSWORD, &[])).await.unwrap();
+    }
+    let error = node.session.delete_user("ann".into()).await.unwrap_err();
+    assert!(error.detail.contains("policy of \"for-ann\""), "{error}");
+    node.session.delete_user("bob".into()).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
 async fn names_and_rules_that_would_have_no_effect_are_refused() {
     let node = node().await;
     node.session.create_user(user("carl ", "", &[])).await.expect_err("a trailing space");

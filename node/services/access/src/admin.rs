@@ -188,12 +188,21 @@ impl Authenticator {
     /// Its deny rules remain.
     ///
     /// # Errors
-    /// The user does not exist, or the catalog is unavailable. Some rules may be deleted then.
+    /// The user does not exist, a policy allows it by name, or the catalog is unavailable. Some
+    /// rules may be deleted in the last case.
     #[boxed]
     pub async fn delete_user(&self, name: String) -> Result<(), Error> {
         self.node().catalog_barrier(self.node().default_deadline()).await?;
         // The user goes last, so that an interrupted deletion can be repeated.
         if self.access().user(&name).is_some() {
+            // A policy belongs to its queue or topic, and must read back as it was written.
+            if let Some(object) = self.policy_allowing(&name) {
+                let expected = format!(
+                    "a user that no SQS or SNS policy allows by name: remove it from the policy \
+                     of {object:?} first, or disable the user"
+                );
+                return Err(Error::invalid("user", format_args!("{name:?}"), &expected));
+            }
             self.delete_rules(self.allow_rules(&name)).await?;
         }
         self.propose_change(Command::DeleteUser { name }).await

@@ -290,6 +290,12 @@ impl Authenticator {
         *self.0.policies.lock().unwrap_or_else(PoisonError::into_inner) = PolicyIndex::new(account);
     }
 
+    /// Returns a queue or exchange whose SQS or SNS policy allows `user` something by name.
+    pub(crate) fn policy_allowing(&self, user: &str) -> Option<String> {
+        let index = self.0.policies.lock().unwrap_or_else(PoisonError::into_inner);
+        self.0.node.catalog.read(|catalog| index.allowing(catalog, user))
+    }
+
     fn policies(&self) -> Arc<DenyingPolicies> {
         let mut index = self.0.policies.lock().unwrap_or_else(PoisonError::into_inner);
         self.0.node.catalog.read(|catalog| index.get(catalog))

@@ -140,6 +140,23 @@ impl PolicyIndex {
         Arc::clone(&self.current)
     }
 
+    /// Returns a queue or exchange whose policy has an `Allow` with `user` as its principal.
+    pub(crate) fn allowing(&self, catalog: &Catalog, user: &str) -> Option<String> {
+        let names_user = |it: &Principal| matches!(it, Principal::User(name) if name == user);
+        let allows = |service, name: &str, text: Option<&String>| {
+            let policy = parse_stored(service, name, text?, &self.account).ok()?;
+            let mut allowing = policy.statements.iter().filter(|one| one.effect == Effect::Allow);
+            allowing.any(|one| one.principals.iter().any(names_user)).then(|| name.to_owned())
+        };
+        let of_queue =
+            |row: &Topic| allows(Service::Sqs, &row.name, row.queue.as_ref()?.labels.get(LABEL));
+        catalog.active_topics().find_map(of_queue).or_else(|| {
+            let mut all =
+                catalog.routes().exchanges().filter(|it| it.name.starts_with(EXCHANGE_PREFIX));
+            all.find_map(|it| allows(Service::Sns, &it.name, it.labels.get(TOPIC_LABEL)))
+        })
+    }
+
     fn update_queues(&mut self, catalog: &Catalog, known: Option<CatalogVersion>) {
         let changed = known.and_then(|version| catalog.topic_ids_changed_since(version));
         let before: BTreeMap<_, _> = match &changed {
@@ -172,6 +189,13 @@ impl PolicyIndex {
     }
 }
 
+/// Parses the policy of the queue or exchange `name`.
+fn parse_stored(service: Service, name: &str, text: &str, account: &str) -> Result<Policy, String> {
+    let own = if service == Service::Sns { &name[EXCHANGE_PREFIX.len()..] } else { name };
+    // Only the ARNs of topics and endpoints have a region, and no request here has one of those.
+    Policy::parse(service, text, own, Account { id: account, region: "" })
+}
+
 /// Compiles a policy, unless it is the `old` one. `None` if it denies nothing to anybody by name.
 fn compile(
     service: Service,
@@ -183,9 +207,7 @@ fn compile(
     if let Some(old) = old.filter(|old| old.name == name && old.text == text) {
         return Some(Arc::clone(old));
     }
-    let own = if service == Service::Sns { &name[EXCHANGE_PREFIX.len()..] } else { name };
-    // Only the ARNs of topics and endpoints have a region, and no request here has one of those.
-    let policy = Policy::parse(service, text, own, Account { id: account, region: "" });
+    let policy = parse_stored(service, name, text, account);
     let mut policy = policy.unwrap_or_else(|_| Policy::deny_named(service, text));
     policy.statements.retain_mut(|one| {
         if !one.conditions.iter().any(Condition::names_callers) {
