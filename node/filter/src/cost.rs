@@ -1,7 +1,7 @@
 //! The cost budget of one filter evaluation, measured in steps (units of CPU work).
 
 use crate::error::EvaluationError;
-use crate::limits::COST_MAX;
+use crate::limits::{BUILT_BYTES_MAX, COST_LIMIT_MAX, COST_LIMIT_MIN, COST_LIMIT_PER_BYTE};
 
 /// Number of bytes that can be compared, searched or copied for one unit of evaluation cost.
 const BYTES_PER_STEP: usize = 32;
@@ -20,18 +20,32 @@ const SLOW_PARSE_STEPS: usize = 64;
 /// The cost, in steps (units of CPU work), that one filter evaluation may still spend.
 #[derive(Debug)]
 pub(crate) struct Budget {
+    limit: u64,
     remaining: u64,
+    built_bytes: usize,
 }
 
 impl Budget {
-    /// Creates a full budget of [`COST_MAX`] steps.
-    pub(crate) fn new() -> Self {
-        Self { remaining: COST_MAX }
+    /// Creates a full budget for a message of this size.
+    pub(crate) fn new(message_bytes: usize) -> Self {
+        let limit = COST_LIMIT_PER_BYTE.saturating_mul(message_bytes as u64);
+        let limit = limit.clamp(COST_LIMIT_MIN, COST_LIMIT_MAX);
+        Self { limit, remaining: limit, built_bytes: 0 }
+    }
+
+    /// Counts the memory of `count` elements that the evaluation is about to allocate.
+    pub(crate) fn allocate<T>(&mut self, count: usize) -> Result<(), EvaluationError> {
+        self.built_bytes = self.built_bytes.saturating_add(count.saturating_mul(size_of::<T>()));
+        if self.built_bytes > BUILT_BYTES_MAX {
+            Err(EvaluationError::TooMuchMemory)
+        } else {
+            Ok(())
+        }
     }
 
     /// Returns the steps used so far, or the whole budget if it was exceeded.
     pub(crate) fn spent(&self) -> u64 {
-        COST_MAX.saturating_sub(self.remaining)
+        self.limit.saturating_sub(self.remaining)
     }
 
     /// Deducts `steps`, or fails if fewer remain.
@@ -46,7 +60,7 @@ impl Budget {
             }
             None => {
                 self.remaining = 0;
-                Err(EvaluationError::TooCostly { max: COST_MAX })
+                Err(EvaluationError::TooCostly { max: self.limit })
             }
         }
     }

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use crate::limits::{BODY_DEPTH_MAX, BODY_VALUES_MAX, BUILT_BYTES_MAX};
+
 /// A position in the source text of a filter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Position {
@@ -87,7 +89,7 @@ impl FilterError {
 }
 
 /// An error from evaluating a filter on one message. Callers should treat it as "no match" and
-/// count it.
+/// count it, unless it is a [resource limit](Self::is_limit).
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum EvaluationError {
@@ -144,26 +146,28 @@ pub enum EvaluationError {
         /// The JSON parser's error message, with line and column.
         problem: String,
     },
-    /// The filter reads the message body, which exceeds the size limit for parsing.
-    #[error("message body of {bytes} bytes exceeds the limit of {max} bytes for filters")]
-    BodyTooLarge {
-        /// Size of the body in bytes.
-        bytes: usize,
-        /// The largest message body that filters parse, in bytes.
-        max: usize,
-    },
+    /// The filter reads the message body, which is valid JSON but exceeds a limit for parsing.
+    #[error("the body has more than {BODY_VALUES_MAX} JSON values or {BODY_DEPTH_MAX} levels")]
+    BodyTooComplex,
     /// The evaluation exceeded its cost limit and was aborted.
-    #[error("filter evaluation exceeded the cost limit of {max} steps")]
+    #[error("evaluation takes more than {max} steps")]
     TooCostly {
-        /// The maximum number of evaluation steps for one filter: [`crate::limits::COST_MAX`].
+        /// The maximum number of evaluation steps for a message of this size.
         max: u64,
     },
+    /// The evaluation exceeded its memory limit and was aborted.
+    #[error("evaluation builds more than {BUILT_BYTES_MAX} bytes of values")]
+    TooMuchMemory,
 }
 
 impl EvaluationError {
-    /// Whether the error aborts the whole filter evaluation. Other errors can be absorbed by `&&`
-    /// and `||`: for example, `error || true` is true.
-    pub(crate) fn is_fatal(&self) -> bool {
-        matches!(self, Self::TooCostly { .. })
+    /// Whether the evaluation ended at a resource limit. The message may match, so the caller must
+    /// not skip it.
+    ///
+    /// Such an error aborts the whole evaluation. Others can be absorbed by `&&` and `||`: for
+    /// example, `error || true` is true.
+    #[must_use]
+    pub fn is_limit(&self) -> bool {
+        matches!(self, Self::BodyTooComplex | Self::TooCostly { .. } | Self::TooMuchMemory)
     }
 }

@@ -19,6 +19,8 @@ pub enum Scope {
     /// `String.Array`). A value that is not valid UTF-8 matches only `"exists": true`.
     Attributes,
     /// The body, a JSON object (SNS: `MessageBody`).
+    ///
+    /// A dot in a key of the policy or the body means nesting. Only scalar values exist.
     Body,
 }
 
@@ -42,9 +44,8 @@ pub struct Filter {
 pub struct Evaluation {
     /// Whether the message matches, as returned by [`Filter::evaluate`].
     pub matches: Result<bool, EvaluationError>,
-    /// Cost of the evaluation, in steps of at most 40 ns of CPU time. It is limited to
-    /// [`COST_MAX`](crate::limits::COST_MAX), plus the cost of parsing the body if this filter is
-    /// the first to read it.
+    /// Cost of the evaluation, in steps of at most 40 ns of CPU time. It includes the cost of
+    /// parsing the body if this filter is the first to read it.
     pub steps: u64,
 }
 
@@ -164,7 +165,7 @@ impl Filter {
     /// Evaluates the filter on `message`, and returns the result with its cost.
     #[must_use]
     pub fn evaluate_with_cost(&self, message: &Message<'_>) -> Evaluation {
-        let mut budget = Budget::new();
+        let mut budget = Budget::new(message.size());
         let parsed_before = message.parse_steps();
         let matches = match &self.compiled.program {
             Program::Cel(expression) => expression.evaluate(message, &mut budget),

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`filter`](Filter) | a filter's source text and compiled form |
 //! | [`message`](Message) | the borrowed view of a message that filters read |
+//! | `json` | the compact form of a parsed body |
 //! | [`expression`](Filter::cel) | CEL: limit checks, compilation, evaluation |
 //! | [`policy`](Filter::policy) | filter policies in the JSON format of Amazon SNS |
 //! | [`search`](Filter::search) | plain text search, for scans |
@@ -11,8 +12,8 @@
 //! | [`error`](FilterError) | compilation and evaluation errors |
 //!
 //! The crate is pure: it uses no sockets, clocks, tasks, randomness or server state. No filter and
-//! no message can make it panic, recurse without bound, or take more than [`limits::COST_MAX`]
-//! steps.
+//! no message can make it panic, recurse without bound, or take more than
+//! [`limits::COST_LIMIT_MAX`] steps.
 //!
 //! ```
 //! use kontiki_filter::{Filter, Message, Meta, Scope};
@@ -31,7 +32,7 @@
 //! ```
 //!
 //! Evaluation errors are returned to the caller, which should treat them as "no match" and count
-//! them.
+//! them. The exception is a [resource limit](EvaluationError::is_limit): the message may match.
 
 #![deny(clippy::indexing_slicing, clippy::arithmetic_side_effects)]
 #![cfg_attr(test, allow(clippy::unwrap_used, clippy::indexing_slicing))]
@@ -41,6 +42,7 @@ mod cost;
 mod error;
 mod expression;
 mod filter;
+mod json;
 pub mod limits;
 mod message;
 mod number;

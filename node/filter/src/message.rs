@@ -4,10 +4,8 @@ use std::cell::OnceCell;
 use std::fmt;
 use std::marker::PhantomData;
 
-use serde_json::Value;
-
 use crate::error::EvaluationError;
-use crate::limits::BODY_BYTES_MAX;
+use crate::json::{Document, Json};
 
 /// The cost that a filter is charged for each JSON value when it parses a message body.
 const STEPS_PER_VALUE: usize = 1;
@@ -92,6 +90,7 @@ pub struct Message<'a> {
     meta: Meta<'a>,
     json: OnceCell<ParsedBody>,
     header_stats: OnceCell<(usize, usize)>,
+    size: OnceCell<usize>,
 }
 
 impl<'a> Message<'a> {
@@ -112,6 +111,7 @@ impl<'a> Message<'a> {
             meta,
             json: OnceCell::new(),
             header_stats: OnceCell::new(),
+            size: OnceCell::new(),
         }
     }
 
@@ -133,6 +133,17 @@ impl<'a> Message<'a> {
         visitor(self.decoded_key.or(self.key).unwrap_or_default());
         self.headers.visit(&mut |_, value| visitor(value));
         visitor(self.body);
+    }
+
+    /// Returns the total length of the key, the headers and the body.
+    pub(crate) fn size(&self) -> usize {
+        *self.size.get_or_init(|| {
+            let mut bytes = self.body.len().saturating_add(self.key.map_or(0, <[u8]>::len));
+            self.headers.visit(&mut |name, value| {
+                bytes = bytes.saturating_add(name.len()).saturating_add(value.len());
+            });
+            bytes
+        })
     }
 
     /// Returns the number of headers and the total length of their names, from which the cost of a
@@ -181,8 +192,7 @@ impl<'a> Message<'a> {
         &self.meta
     }
 
-    /// Returns how much parsing the body counts toward [`COST_MAX`](crate::limits::COST_MAX); 0
-    /// until a filter reads the body.
+    /// Returns the cost of parsing the body, in steps; 0 until a filter reads the body.
     #[must_use]
     pub fn parse_steps(&self) -> u64 {
         self.json.get().map_or(0, |parsed| parsed.steps)
@@ -192,30 +202,22 @@ impl<'a> Message<'a> {
     ///
     /// # Errors
     ///
-    /// Fails if the body is invalid JSON, nests deeper than 128 levels, or exceeds
-    /// [`BODY_BYTES_MAX`].
-    pub(crate) fn json(&self) -> Result<&Value, EvaluationError> {
+    /// Fails if the body is invalid JSON, or has too many values or levels.
+    pub(crate) fn json(&self) -> Result<Json<'_>, EvaluationError> {
         let parsed = self.json.get_or_init(|| ParsedBody::new(self.body));
-        parsed.json.as_ref().map_err(Clone::clone)
+        parsed.json.as_ref().map(Document::root).map_err(Clone::clone)
     }
 }
 
 /// The result and cost of parsing a body as JSON.
 struct ParsedBody {
-    json: Result<Value, EvaluationError>,
+    json: Result<Document, EvaluationError>,
     steps: u64,
 }
 
 impl ParsedBody {
     fn new(body: &[u8]) -> Self {
-        let bytes = body.len();
-        if bytes > BODY_BYTES_MAX {
-            let too_large = EvaluationError::BodyTooLarge { bytes, max: BODY_BYTES_MAX };
-            return Self { json: Err(too_large), steps: 0 };
-        }
-        let json = serde_json::from_slice(body)
-            .map_err(|error| EvaluationError::BodyNotJson { problem: error.to_string() });
-        Self { json, steps: steps_to_parse(body) }
+        Self { json: Document::parse(body), steps: steps_to_parse(body) }
     }
 }
 

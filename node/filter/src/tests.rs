@@ -42,6 +42,10 @@ fn cel(text: &str) -> Result<bool, crate::EvaluationError> {
     Filter::cel(text).unwrap().evaluate(&message)
 }
 
+fn is_too_costly(result: Result<bool, crate::EvaluationError>) -> bool {
+    matches!(result, Err(crate::EvaluationError::TooCostly { .. }))
+}
+
 fn on_headers(policy: &str, headers: &Headers) -> bool {
     let message = Message::new(headers, None, b"not json", META);
     Filter::policy(policy, Scope::Attributes).unwrap().evaluate(&message).unwrap()

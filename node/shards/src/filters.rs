@@ -3,18 +3,43 @@
 
 mod scan;
 
-use kontiki_filter::limits::COST_MAX;
-use kontiki_filter::{Filter, FilterError, Scope};
+use kontiki_filter::limits::COST_LIMIT_MIN;
+use kontiki_filter::{EvaluationError, Filter, FilterError, Scope};
 use kontiki_records::Header;
 use kontiki_routing::Syntax;
 use kontiki_state::filter::{FilterText, Language, PatternSyntax};
 
 pub use self::scan::ScanFilter;
+use crate::error::{Code, Error, Kind};
 
 /// Number of filter evaluation steps after which a task yields, so that it does not starve Raft
-/// heartbeats and other tasks: about 1 ms, at up to 40 ns a step. A single filter may take up to
-/// [`COST_MAX`] steps: about 10 ms.
-pub const YIELD_STEPS: u64 = COST_MAX / 10;
+/// heartbeats and other tasks: about 1 ms, at up to 40 ns a step. A single filter runs to its
+/// end, which takes longer the larger the message is.
+pub const YIELD_STEPS: u64 = COST_LIMIT_MIN / 10;
+
+/// The text that identifies the error of [`verdict`], also when another node has sent it.
+const LIMIT_REACHED: &str = "a filter reached its resource limit";
+
+/// Returns whether a message matches, or `None` if the filter does not apply to its content, for
+/// example because a field is missing.
+///
+/// # Errors
+/// The evaluation reached a resource limit. The message may match, so it must not be skipped.
+pub fn verdict(matches: Result<bool, EvaluationError>) -> Result<Option<bool>, Error> {
+    match matches {
+        Err(error) if error.is_limit() => {
+            let detail = format!("{LIMIT_REACHED} ({error}): simplify the filter or the message");
+            Err(Error::new(Kind::Invalid, Code::INVALID_FIELD, detail))
+        }
+        matches => Ok(matches.ok()),
+    }
+}
+
+/// Whether `error` comes from [`verdict`].
+#[must_use]
+pub fn is_limit(error: &Error) -> bool {
+    error.kind == Kind::Invalid && error.detail.contains(LIMIT_REACHED)
+}
 
 /// Counts the work that a task has spent evaluating filters since it last yielded to the scheduler.
 #[derive(Debug, Default)]

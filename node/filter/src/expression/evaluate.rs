@@ -51,6 +51,7 @@ impl<'a> Evaluator<'a, '_> {
             Node::Variable(variable) => self.variable(*variable),
             Node::Local(slot) => self.locals.get(*slot).cloned().unwrap_or(Ok(Value::Null)),
             Node::List(nodes) => {
+                self.budget.allocate::<Value<'_>>(nodes.len().saturating_add(1))?;
                 let items: Result<Vec<_>, _> = nodes.iter().map(|n| self.evaluate(n)).collect();
                 items.map(Value::list)
             }
@@ -80,7 +81,7 @@ impl<'a> Evaluator<'a, '_> {
             Node::Or(pair) => self.logical("||", pair, true),
             Node::Not(operand) => Ok(Value::Bool(!self.evaluate_bool("!", operand)?)),
             Node::NotStrictlyFalse(operand) => match self.evaluate_bool("all", operand) {
-                Err(error) if error.is_fatal() => Err(error),
+                Err(error) if error.is_limit() => Err(error),
                 outcome => Ok(Value::Bool(outcome.unwrap_or(true))),
             },
             Node::Negate(operand) => operators::negate(&self.evaluate(operand)?),
@@ -122,6 +123,7 @@ impl<'a> Evaluator<'a, '_> {
     }
 
     fn map(&mut self, entries: &'a [(Node, Node)]) -> EvalResult<'a> {
+        self.budget.allocate::<[Value<'_>; 2]>(entries.len().saturating_add(1))?;
         let mut built: Vec<(Value<'a>, Value<'a>)> = Vec::with_capacity(entries.len());
         for (key, value) in entries {
             let key = self.evaluate(key)?;
@@ -167,12 +169,12 @@ impl<'a> Evaluator<'a, '_> {
     ) -> EvalResult<'a> {
         let [left, right] = pair;
         let left = match self.evaluate_bool(operation, left) {
-            Err(error) if error.is_fatal() => return Err(error),
+            Err(error) if error.is_limit() => return Err(error),
             Ok(value) if value == deciding => return Ok(Value::Bool(deciding)),
             left => left,
         };
         match self.evaluate_bool(operation, right) {
-            Err(error) if error.is_fatal() => Err(error),
+            Err(error) if error.is_limit() => Err(error),
             Ok(value) if value == deciding => Ok(Value::Bool(deciding)),
             right => left.and(right).map(Value::Bool),
         }
@@ -200,6 +202,7 @@ impl<'a> Evaluator<'a, '_> {
             list
         } else if let Value::Map(map) = &range {
             map.charge_keys(self.budget)?;
+            self.budget.allocate::<Value<'_>>(map.len())?;
             List::Built(map.keys().into())
         } else {
             return Err(type_error("comprehension", &[&range]));
@@ -227,7 +230,7 @@ impl<'a> Evaluator<'a, '_> {
                 let outcome = self.evaluate(node);
                 let may_recover = matches!(node, Node::And(_) | Node::Or(_));
                 match outcome {
-                    Err(error) if error.is_fatal() || !may_recover => return Err(error),
+                    Err(error) if error.is_limit() || !may_recover => return Err(error),
                     outcome => self.set(fold.result, outcome),
                 }
             }

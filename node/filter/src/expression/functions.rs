@@ -68,7 +68,10 @@ fn call_unary<'a>(function: Function, value: &Value<'a>, budget: &mut Budget) ->
             budget.charge_bytes(text.len())?;
             Ok(Value::Bytes(match text {
                 Shared::Borrowed(text) => Shared::Borrowed(text.as_bytes()),
-                Shared::Built(text) => Shared::Built(text.as_bytes().into()),
+                Shared::Built(text) => {
+                    budget.allocate::<u8>(text.len())?;
+                    Shared::Built(text.as_bytes().into())
+                }
             }))
         }
         (function, value) => Err(type_error(function.name(), &[value])),
@@ -182,6 +185,7 @@ fn to_text<'a>(value: &Value<'a>, budget: &mut Budget) -> EvalResult<'a> {
         }
         Value::Bytes(bytes) => {
             budget.charge_bytes(bytes.len())?;
+            budget.allocate::<u8>(bytes.len())?;
             match std::str::from_utf8(bytes) {
                 Ok(text) => Value::text(text),
                 Err(_) => return Err(conversion_error(Function::String, value)),

@@ -46,15 +46,18 @@ fn add<'a>(left: &Value<'a>, right: &Value<'a>, budget: &mut Budget) -> EvalResu
     match (left, right) {
         (Value::Text(a), Value::Text(b)) => {
             budget.charge_bytes(a.len().saturating_add(b.len()))?;
+            budget.allocate::<u8>(a.len().saturating_add(b.len()))?;
             Ok(Value::text(&[&**a, &**b].concat()))
         }
         (Value::Bytes(a), Value::Bytes(b)) => {
             budget.charge_bytes(a.len().saturating_add(b.len()))?;
+            budget.allocate::<u8>(a.len().saturating_add(b.len()))?;
             Ok(Value::Bytes(Shared::Built([&**a, &**b].concat().into())))
         }
         (Value::List(a), Value::List(b)) => {
             let length = a.len().saturating_add(b.len());
             budget.charge(length)?;
+            budget.allocate::<Value<'_>>(length)?;
             let items = |list: &List<'a>| {
                 let list = list.clone();
                 (0..list.len()).filter_map(move |index| list.get(index))
@@ -421,10 +424,12 @@ pub(crate) fn append<'a>(list: Value<'a>, item: Value<'a>, budget: &mut Budget) 
     let Value::List(List::Built(mut items)) = list else {
         return add(&list, &Value::list(vec![item]), budget);
     };
+    budget.allocate::<Value<'_>>(1)?;
     match Rc::get_mut(&mut items) {
         Some(unshared) => unshared.push(item),
         None => {
             budget.charge(items.len())?;
+            budget.allocate::<Value<'_>>(items.len())?;
             Rc::make_mut(&mut items).push(item);
         }
     }

@@ -142,7 +142,7 @@ proptest! {
         let text = format!("[0].map(x, {text})");
         let Ok(expression) = Expression::compile(&text) else { return Ok(()) };
         let message = Message::new(&[("", ""); 0], None, BODY.as_bytes(), Meta::default());
-        let mut budget = Budget::new();
+        let mut budget = Budget::new(BODY.len());
         let actual = evaluate::value(&expression, &message, &mut budget);
         let mut context = Context::default();
         context.add_variable_from_value("body", to_cel(&serde_json::from_str(BODY).unwrap()));

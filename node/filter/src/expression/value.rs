@@ -5,10 +5,9 @@ use std::collections::BTreeSet;
 use std::ops::Deref;
 use std::rc::Rc;
 
-use serde_json::{Map, Value as Json};
-
 use crate::cost::Budget;
 use crate::error::EvaluationError;
+use crate::json::{Array, Json, Object};
 use crate::message::Message;
 
 use super::node::Constant;
@@ -59,13 +58,13 @@ impl<T: ?Sized> Deref for Shared<'_, T> {
 
 #[derive(Debug, Clone)]
 pub(crate) enum List<'a> {
-    Json(&'a [Json]),
+    Json(Array<'a>),
     Built(Rc<Vec<Value<'a>>>),
 }
 
 #[derive(Debug, Clone)]
 pub(crate) enum Dictionary<'a> {
-    Json(&'a Map<String, Json>),
+    Json(Object<'a>),
     /// The entries of a map literal, with unique keys.
     Built(Rc<Vec<(Value<'a>, Value<'a>)>>),
     Headers(&'a Message<'a>),
@@ -76,16 +75,16 @@ const META_FIELDS: [&str; 6] =
     ["topic", "partition", "offset", "timestamp_ms", "priority", "attempts"];
 
 impl<'a> Value<'a> {
-    pub(crate) fn from_json(json: &'a Json) -> Self {
+    pub(crate) fn from_json(json: Json<'a>) -> Self {
         match json {
             Json::Null => Self::Null,
-            Json::Bool(value) => Self::Bool(*value),
+            Json::Bool(value) => Self::Bool(value),
             Json::Number(number) => match (number.as_i64(), number.as_u64()) {
                 (Some(int), _) => Self::JsonInt(int.into()),
                 (None, Some(uint)) => Self::JsonInt(uint.into()),
                 (None, None) => Self::from_json_float(number.as_f64().unwrap_or(f64::NAN)),
             },
-            Json::String(text) => Self::Text(Shared::Borrowed(text)),
+            Json::Text(text) => Self::Text(Shared::Borrowed(text)),
             Json::Array(items) => Self::List(List::Json(items)),
             Json::Object(object) => Self::Map(Dictionary::Json(object)),
         }
@@ -230,7 +229,7 @@ impl<'a> Dictionary<'a> {
     pub(crate) fn keys(&self) -> Vec<Value<'a>> {
         let text = |name: &'a str| Value::Text(Shared::Borrowed(name));
         match self {
-            Self::Json(object) => object.keys().map(|name| text(name)).collect(),
+            Self::Json(object) => object.names().map(text).collect(),
             Self::Built(entries) => entries.iter().map(|(key, _)| key.clone()).collect(),
             Self::Headers(message) => {
                 distinct_header_names(message).into_iter().map(text).collect()

@@ -1,14 +1,11 @@
-use crate::limits::{
-    BODY_BYTES_MAX, COST_MAX, EXPRESSION_BYTES_MAX, POLICY_BYTES_MAX, POLICY_DEPTH_MAX,
-};
+use super::is_too_costly;
+use crate::limits::{BODY_DEPTH_MAX, EXPRESSION_BYTES_MAX, POLICY_BYTES_MAX, POLICY_DEPTH_MAX};
 use crate::{EvaluationError, Filter, FilterError, Message, Scope};
 
 fn on_body(text: &str, body: &str) -> Result<bool, EvaluationError> {
     let message = Message::new(&[("", ""); 0], None, body.as_bytes(), super::META);
     Filter::cel(text).unwrap().evaluate(&message)
 }
-
-const TOO_COSTLY: Result<bool, EvaluationError> = Err(EvaluationError::TooCostly { max: COST_MAX });
 
 #[test]
 fn evaluation_aborts_at_the_cost_limit() {
@@ -25,7 +22,7 @@ fn evaluation_aborts_at_the_cost_limit() {
         "!(body.l.all(x, x in body.m) && false)",
         "body.l.exists(x, body.l == body.m && false)",
     ] {
-        assert_eq!(on_body(text, &body), TOO_COSTLY, "{text}");
+        assert!(is_too_costly(on_body(text, &body)), "{text}");
     }
 }
 
@@ -34,7 +31,7 @@ fn header_lookups_are_charged() {
     let headers: Vec<(String, &str)> = (0..4_000).map(|n| (format!("h{n}"), "x")).collect();
     let message = Message::new(&headers, None, b"{}", super::META);
     let filter = Filter::cel("headers.all(name, headers[name] == 'x')").unwrap();
-    assert_eq!(filter.evaluate(&message), TOO_COSTLY);
+    assert!(is_too_costly(filter.evaluate(&message)));
     let filter = Filter::cel("headers.h3999 == 'x' && size(headers) == 4000").unwrap();
     assert_eq!(filter.evaluate(&message), Ok(true));
 }
@@ -47,7 +44,7 @@ fn regular_expressions_are_charged() {
     let text: String =
         letters.take(20_000).map(|n| if n >> 16 & 1 == 1 { 'a' } else { 'b' }).collect();
     let body = serde_json::json!({ "s": text }).to_string();
-    assert_eq!(on_body("body.s.matches('[ab]*a[ab]{900}c')", &body), TOO_COSTLY);
+    assert!(is_too_costly(on_body("body.s.matches('[ab]*a[ab]{900}c')", &body)));
     assert_eq!(on_body("body.s.matches('ab+a')", &body), Ok(true));
 }
 
@@ -56,20 +53,36 @@ fn exponential_growth_hits_the_cost_limit() {
     let doubled = |start: &str| format!("{start}{}.size() > 0", ".map(x, x + x)".repeat(22));
     for start in ["['0123456789abcdef']", "[[1, 2, 3, 4]]", "[b'0123456789abcdef']"] {
         let text = doubled(start);
-        assert_eq!(on_body(&text, "{}"), TOO_COSTLY, "{start}");
+        assert!(is_too_costly(on_body(&text, "{}")), "{start}");
     }
 }
 
 #[test]
-fn a_large_body_is_not_parsed() {
-    let body = format!("{{\"a\":\"{}\"}}", "x".repeat(BODY_BYTES_MAX));
-    let too_large = EvaluationError::BodyTooLarge { bytes: body.len(), max: BODY_BYTES_MAX };
-    assert_eq!(on_body("body.a == 'x'", &body), Err(too_large.clone()));
-    let message = Message::new(&[("", ""); 0], None, body.as_bytes(), super::META);
-    let policy = Filter::policy("{\"a\":[\"x\"]}", Scope::Body).unwrap();
-    assert_eq!(policy.evaluate(&message), Err(too_large));
-    let deep = format!("{}{}", "[".repeat(100_000), "]".repeat(100_000));
-    assert!(matches!(on_body("body == []", &deep), Err(EvaluationError::BodyNotJson { .. })));
+fn every_element_of_a_large_body_is_evaluated() {
+    let lines = vec![r#"{"n":1}"#; 130_000].join(",");
+    let body = format!(r#"{{"lines":[{lines},{{"n":2}}]}}"#);
+    assert_eq!(on_body("body.lines.exists(l, l.n == 2)", &body), Ok(true));
+    assert!(super::on_body(r#"{"lines": {"n": [2]}}"#, &body));
+    let body = format!(r#"{{"text":"{}y"}}"#, "x".repeat(9 << 20));
+    assert_eq!(on_body("body.text.endsWith('y')", &body), Ok(true));
+}
+
+#[test]
+fn built_values_are_limited() {
+    let body = format!(r#"{{"s":"{}","l":[{}]}}"#, "x".repeat(1 << 20), vec!["1"; 70].join(","));
+    let text = "body.l.all(x, body.s + body.s != '') || true";
+    assert_eq!(on_body(text, &body), Err(EvaluationError::TooMuchMemory));
+}
+
+#[test]
+fn a_deep_body_reaches_a_limit_only_if_it_is_json() {
+    let nested = |depth| format!("{}{}", "[".repeat(depth), "]".repeat(depth));
+    assert_eq!(on_body("size(body) == 1", &nested(BODY_DEPTH_MAX)), Ok(true));
+    for depth in [BODY_DEPTH_MAX + 1, 100_000] {
+        assert_eq!(on_body("body == []", &nested(depth)), Err(EvaluationError::BodyTooComplex));
+    }
+    let unclosed = on_body("body == []", &"[".repeat(100_000));
+    assert!(matches!(unclosed, Err(EvaluationError::BodyNotJson { .. })));
 }
 
 #[test]
@@ -78,11 +91,11 @@ fn policy_on_a_large_array_hits_the_cost_limit() {
     let body = format!("{{\"a\":[{}]}}", vec!["-1"; 50_000].join(","));
     let policy = Filter::policy(&format!("{{\"a\":[{rules}]}}"), Scope::Body).unwrap();
     let message = Message::new(&[("", ""); 0], None, body.as_bytes(), super::META);
-    assert_eq!(policy.evaluate(&message), TOO_COSTLY);
+    assert!(is_too_costly(policy.evaluate(&message)));
     let headers = [("a", format!("[{}]", vec!["-1"; 50_000].join(",")))];
     let message = Message::new(&headers, None, b"", super::META);
     let policy = Filter::policy(&format!("{{\"a\":[{rules}]}}"), Scope::Attributes).unwrap();
-    assert_eq!(policy.evaluate(&message), TOO_COSTLY);
+    assert!(is_too_costly(policy.evaluate(&message)));
 }
 
 #[test]

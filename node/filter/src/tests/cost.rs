@@ -1,10 +1,9 @@
 //! Tests that evaluations report their cost and that all expensive operations are charged.
 
-use crate::limits::COST_MAX;
+use super::is_too_costly;
 use crate::{EvaluationError, Filter, Message, Scope};
 
 const NO_HEADERS: [(&str, &str); 0] = [];
-const TOO_COSTLY: Result<bool, EvaluationError> = Err(EvaluationError::TooCostly { max: COST_MAX });
 
 fn cel_on_body(text: &str, body: &str) -> Result<bool, EvaluationError> {
     let message = Message::new(&NO_HEADERS, None, body.as_bytes(), super::META);
@@ -71,7 +70,7 @@ fn long_numbers_are_charged() {
     let body = body_with_ones(20_000, &"0".repeat(60_000));
     for function in ["int", "uint", "double"] {
         let text = format!("body.l.all(x, {function}(body.s) == 0)");
-        assert_eq!(cel_on_body(&text, &body), TOO_COSTLY, "{text}");
+        assert!(is_too_costly(cel_on_body(&text, &body)), "{text}");
     }
     assert_eq!(cel_on_body("int(body.s) == 0 && uint(body.s) == 0u", &body), Ok(true));
     // A filter policy parses the header once for each number that it lists, so 1,000 numbers exceed
@@ -80,7 +79,7 @@ fn long_numbers_are_charged() {
     let policy = Filter::policy(&format!("{{\"a\":[{rules}]}}"), Scope::Attributes).unwrap();
     let headers = [("a", "0".repeat(4_000))];
     let message = Message::new(&headers, None, b"", super::META);
-    assert_eq!(policy.evaluate(&message), TOO_COSTLY);
+    assert!(is_too_costly(policy.evaluate(&message)));
 }
 
 #[test]
@@ -93,7 +92,7 @@ fn repeated_headers_are_charged() {
         assert_eq!(filter.matches, Ok(true), "{text}");
         assert!(filter.steps >= 4_000, "{text}: {filter:?}");
         let text = format!("[{numbers}].all(i, {text})");
-        assert_eq!(Filter::cel(&text).unwrap().evaluate(&message), TOO_COSTLY, "{text}");
+        assert!(is_too_costly(Filter::cel(&text).unwrap().evaluate(&message)), "{text}");
     }
 }
 
@@ -102,11 +101,11 @@ fn long_names_are_charged() {
     let name = "n".repeat(4_000);
     let headers: Vec<(String, &str)> = (0..60).map(|n| (format!("{name}{n:03}"), "x")).collect();
     let keys: Vec<String> = headers.iter().map(|(name, _)| format!("\"{name}\":1")).collect();
-    let body = format!("{{\"o\":{{{}}},\"l\":[{}]}}", keys.join(","), vec!["1"; 5_000].join(","));
+    let body = format!("{{\"o\":{{{}}},\"l\":[{}]}}", keys.join(","), vec!["1"; 20_000].join(","));
     let message = Message::new(&headers, None, body.as_bytes(), super::META);
     for map in ["headers", "body.o"] {
         let text = format!("body.l.all(i, '{name}xxx' in {map} || true)");
-        assert_eq!(Filter::cel(&text).unwrap().evaluate(&message), TOO_COSTLY, "{map}");
+        assert!(is_too_costly(Filter::cel(&text).unwrap().evaluate(&message)), "{map}");
     }
     let clauses = vec![format!("{{\"{name}xxx\":[1]}}"); 10].join(",");
     let policy = format!("{{\"$or\":[{clauses}]}}");
@@ -133,7 +132,7 @@ fn per_character_processing_is_charged() {
         ("an array in a header", or("{\"l\":[7]}", 30)),
     ] {
         let policy = Filter::policy(&policy, Scope::Attributes).unwrap();
-        assert_eq!(policy.evaluate(&message), TOO_COSTLY, "{case}");
+        assert!(is_too_costly(policy.evaluate(&message)), "{case}");
     }
     let doubles = format!("[{}].all(x, string(x) != '')", vec!["1e300"; 1_000].join(","));
     let evaluation = Filter::cel(&doubles).unwrap().evaluate_with_cost(&message);

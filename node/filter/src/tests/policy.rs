@@ -148,6 +148,43 @@ fn policies_on_bodies() {
 }
 
 #[test]
+fn a_dot_in_a_key_of_the_policy_or_the_body_means_nesting() {
+    let forms = |leaf: &str| {
+        [
+            r#"{"a.b.c": X}"#,
+            r#"{"a": {"b.c": X}}"#,
+            r#"{"a.b": {"c": X}}"#,
+            r#"{"a":{"b":{"c":X}}}"#,
+        ]
+        .map(|form| form.replace('X', leaf))
+    };
+    for (rules, expected) in [
+        ("[1]", true),
+        ("[2]", false),
+        (r#"[{"anything-but": 2}]"#, true),
+        (r#"[{"exists": false}]"#, false),
+    ] {
+        for policy in forms(rules) {
+            for body in forms("1") {
+                assert_eq!(on_body(&policy, &body), expected, "{policy} on {body}");
+            }
+        }
+    }
+    assert!(on_body(r#"{"a": {"x": [1], "y": [2]}}"#, r#"{"a": {"x": 1}, "a.y": 2}"#));
+    let list = r#"{"a": [{"x": 1}, {"y": 2}]}"#;
+    assert!(on_body(r#"{"a.y": [2]}"#, list) && on_body(r#"{"a.y": [{"exists": false}]}"#, list));
+}
+
+#[test]
+fn a_key_without_a_scalar_value_does_not_exist() {
+    for value in ["[]", "[[]]", "{}", "[{}]", r#"{"b": 1}"#] {
+        let body = format!(r#"{{"id": 1, "a": {value}}}"#);
+        assert!(!on_body(r#"{"a": [{"exists": true}]}"#, &body), "{body}");
+        assert!(on_body(r#"{"a": [{"exists": false}]}"#, &body), "{body}");
+    }
+}
+
+#[test]
 fn exists_false_does_not_match_empty_headers_or_body() {
     let absent_key_policy = r#"{"none": [{"exists": false}]}"#;
     assert!(!on_headers(absent_key_policy, &vec![]));

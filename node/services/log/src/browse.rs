@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use kontiki_filter::Meta;
-pub use kontiki_shards::filters::{ScanFilter, YieldBudget};
+pub use kontiki_shards::filters::{ScanFilter, YieldBudget, verdict};
 use kontiki_shards::{Error, NameFilter, Routing, boxed};
 use tokio::time::Instant;
 

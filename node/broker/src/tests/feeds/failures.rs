@@ -1,5 +1,6 @@
 //! A feed copies each record once, also when its node fails, or leaves a unit of work unfinished.
 
+use kontiki_state::filter::{FilterText, Language};
 use kontiki_state::partition::transaction::AdvancePosition;
 use kontiki_state::partition::{Position, PositionKey, read};
 use kontiki_state::transaction::{Command, Decider, Participant, Step, Write};
@@ -12,6 +13,24 @@ use crate::tests::backups::back_up;
 use crate::tests::cluster::three_nodes;
 use crate::tests::node::{BEGIN_MS, node_at};
 use crate::transactions::{Decision, TransactionId};
+
+#[tokio::test(start_paused = true)]
+async fn a_feed_pauses_at_a_record_on_which_its_filter_reaches_a_limit() {
+    let node = node_with_queue(&[]).await;
+    let deep = format!("{}{}", "[".repeat(200), "]".repeat(200));
+    let records = ["[1]", deep.as_str(), "[2]"].map(|value| record(value.as_bytes()));
+    node.produce("t", 0, records.to_vec()).await.unwrap();
+    let mut feed = pattern_feed("t");
+    let text = "size(body) == 1".to_owned();
+    feed.subscription.filter = Some(FilterText { language: Language::Cel, text });
+    node.session.create_feed(feed).await.unwrap();
+    let paused = wait_for(&node, |it| it.error.contains("--partition 0 --offset 1")).await;
+    assert!(paused.error.contains("resource limit"), "{}", paused.error);
+    assert_eq!(take_bodies(&node, 1).await, ["[1]"]);
+    assert_nothing_follows(&node).await;
+    node.session.skip_feed_record("f", "t", 0, 1).await.unwrap();
+    assert_eq!(take_bodies(&node, 1).await, ["[2]"]);
+}
 
 fn position_key(node: &TestNode) -> (ShardId, PositionKey) {
     let catalog = &node.broker.node().catalog;

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use kontiki_filter::Meta;
 use kontiki_records::{Batch, Decompressor, Header, RecordRef};
 use kontiki_shards::batch::STORED_LIMITS;
-use kontiki_shards::filters::{ScanFilter, YieldBudget};
+use kontiki_shards::filters::{self, ScanFilter, YieldBudget};
 use kontiki_shards::{Error, Routing};
 use tokio::time::{Instant, timeout};
 
@@ -152,7 +152,7 @@ impl<'a> Reader<'a> {
                     window.next = window.to;
                     return Ok(());
                 }
-                let steps = self.select(window, &record, &bytes) + record.headers.len() as u64;
+                let steps = self.select(window, &record, &bytes)? + record.headers.len() as u64;
                 window.next = offset + 1;
                 let has_yielded = self.turn.consume(RECORD_STEPS + steps).await;
                 if !self.needs_more(window) || (has_yielded && self.is_late()) {
@@ -174,7 +174,12 @@ impl<'a> Reader<'a> {
     }
 
     /// Keeps a record of the batch `bytes` if it matches. Returns the cost of the filter.
-    fn select(&mut self, window: &mut Window, record: &RecordRef<'_>, bytes: &Bytes) -> u64 {
+    fn select(
+        &mut self,
+        window: &mut Window,
+        record: &RecordRef<'_>,
+        bytes: &Bytes,
+    ) -> Result<u64, Error> {
         let Browse { topic, key, max, .. } = self.browse;
         let (named, mut steps) = (RecordHeaders(record), 0);
         if let Some(wanted) = key.as_deref().filter(|wanted| Some(*wanted) != record.key) {
@@ -184,7 +189,7 @@ impl<'a> Reader<'a> {
                 json == wanted || matches!(json, [b'"', text @ .., b'"'] if text == wanted)
             };
             if !json.as_deref().is_some_and(is_wanted) {
-                return steps;
+                return Ok(steps);
             }
         }
         let (offset, timestamp_ms) = (record.offset.cast_unsigned(), record.timestamp);
@@ -192,7 +197,10 @@ impl<'a> Reader<'a> {
             Meta { topic, partition: window.partition, offset, timestamp_ms, ..Meta::default() };
         let evaluation =
             self.filter.evaluate(&named, record.key, record.value.unwrap_or_default(), meta);
-        if evaluation.matches == Ok(true) {
+        let matches = filters::verdict(evaluation.matches).map_err(|error| {
+            error.about(format_args!("offset {offset} of partition {}", window.partition))
+        })?;
+        if matches == Some(true) {
             let share = |part: Option<&[u8]>| part.map(|part| bytes.slice_ref(part));
             // A header can take two bytes in its batch, and 64 here.
             self.bytes += record.headers.len() * size_of::<Header>();
@@ -213,7 +221,7 @@ impl<'a> Reader<'a> {
                 window.displaced += 1;
             }
         }
-        steps + evaluation.steps
+        Ok(steps + evaluation.steps)
     }
 }
 

@@ -7,7 +7,8 @@
 //! single batch or record may exceed that limit. A record above the size limit of a batch is
 //! compressed again.
 //!
-//! Subscriptions stop at the last stable offset, and skip aborted batches and markers.
+//! Subscriptions stop at the last stable offset, and skip aborted batches and markers. They also
+//! stop before a record on which the filter reaches a resource limit; a request for it fails.
 
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ use bytes::Bytes;
 use kontiki_filter::{Evaluation, Filter, Meta};
 use kontiki_records::{BatchBuilder, Compression, Decompressor, Limits, RecordRef};
 use kontiki_shards::batch::STORED_LIMITS;
-use kontiki_shards::filters::{YIELD_STEPS, YieldBudget};
+use kontiki_shards::filters::{self, YIELD_STEPS, YieldBudget};
 use kontiki_shards::leader_read::{
     ReadAhead, ReadContext, ReadOutput, StorageResult, absent_error, deleted_error, is_purged,
 };
@@ -197,14 +198,7 @@ async fn respond(
             continue;
         };
         let meta = Meta { topic: &topic, partition, ..Meta::default() };
-        let mut selected = SelectedRecords {
-            partition: id.0,
-            next_offset: from.0,
-            end_offset: end.0,
-            missed: Some(super::missed_in(expired)).filter(|missed| *missed > 0),
-            expired_to: (expired.start < expired.end).then_some(expired.end),
-            ..SelectedRecords::default()
-        };
+        let mut selected = empty_selection(id, from, end, expired);
         let mut damage = None;
         for batch in visible.batches {
             if ahead.is_late(reading, &batch) {
@@ -226,19 +220,37 @@ async fn respond(
                 payloads.push(share.attach(bytes));
                 selected.batches.push(offsets);
             }
-            if budget.is_spent() {
+            if budget.is_spent() || budget.exceeded.is_some() {
                 break;
             }
             selected.next_offset = next.0;
         }
-        if !budget.is_spent() && damage.is_none() {
+        let exceeded = budget.exceeded.take();
+        if !budget.is_spent() && damage.is_none() && exceeded.is_none() {
             selected.next_offset = visible.next.0;
         }
-        // The records before a damaged batch are returned first.
+        // The records before a damaged batch or an undecided record are returned first.
         let damage = damage.filter(|_| selected.next_offset == from.0);
-        parts.push(damage.map_or(SelectedPart::Done(selected), failed));
+        let exceeded = exceeded.filter(|_| selected.next_offset == expired.start);
+        parts.push(damage.or(exceeded).map_or(SelectedPart::Done(selected), failed));
     }
     Ok(ReadOutput { response: Response::Selected(parts), payloads })
+}
+
+fn empty_selection(
+    id: PartitionId,
+    from: Offset,
+    end: Offset,
+    expired: ExpiredRange,
+) -> SelectedRecords {
+    SelectedRecords {
+        partition: id.0,
+        next_offset: from.0,
+        end_offset: end.0,
+        missed: Some(super::missed_in(expired)).filter(|missed| *missed > 0),
+        expired_to: (expired.start < expired.end).then_some(expired.end),
+        ..SelectedRecords::default()
+    }
 }
 
 pub(super) fn topic_and_index(node: &Node, id: PartitionId) -> Option<(String, u32)> {
@@ -266,6 +278,8 @@ struct Budget {
     bytes: usize,
     /// Whether the response already contains a matching record.
     has_selection: bool,
+    /// The resource limit that the filter reached on the next record of the current partition.
+    exceeded: Option<Error>,
     until: Instant,
     turn: YieldBudget,
     decompressor: Decompressor,
@@ -278,6 +292,7 @@ impl Budget {
             records: log.node.options.subscribe.examined_records,
             bytes: usize::try_from(bytes_max).unwrap_or(usize::MAX),
             has_selection: false,
+            exceeded: None,
             until: Instant::now() + EXAMINED_MAX,
             turn: YieldBudget::default(),
             decompressor: Decompressor::default(),
@@ -325,10 +340,9 @@ impl Budget {
             }
             let evaluation = filter.map(|filter| evaluate(filter, &record, meta));
             let (matches, steps) = evaluation.map_or((Ok(true), 0), |it| (it.matches, it.steps));
-            match matches {
-                Ok(true) => {
-                    let headers = record.headers.iter();
-                    let headers: Vec<_> = headers.collect();
+            match filters::verdict(matches) {
+                Ok(Some(true)) => {
+                    let headers: Vec<_> = record.headers.iter().collect();
                     if !self.reserve_bytes(&record, &headers) {
                         break;
                     }
@@ -336,10 +350,15 @@ impl Budget {
                     builder.push_with(record.timestamp, record.key, record.value, headers)?;
                     offsets.push(offset);
                 }
-                Ok(false) => selected.unmatched += 1,
-                Err(_) => {
+                Ok(Some(false)) => selected.unmatched += 1,
+                Ok(None) => {
                     selected.failed += 1;
                     selected.failed_offsets.push(offset);
+                }
+                Err(error) => {
+                    selected.next_offset = offset;
+                    self.stop(error, meta, steps).await;
+                    break;
                 }
             }
             self.records -= 1;
@@ -348,10 +367,14 @@ impl Budget {
         }
         let work = (bytes.len() / RECORD_WORK_BYTES) as u64;
         self.account_work(RECORD_STEPS * work).await;
-        if offsets.is_empty() {
-            return Ok(None);
-        }
-        Ok(Some((encode(builder)?, offsets)))
+        if offsets.is_empty() { Ok(None) } else { Ok(Some((encode(builder)?, offsets))) }
+    }
+
+    /// Ends the filtering of a partition at a resource limit, which the filter reached in `steps`.
+    async fn stop(&mut self, error: Error, meta: Meta<'_>, steps: u64) {
+        let Meta { topic, partition, .. } = meta;
+        self.exceeded = Some(error.about(format_args!("partition {partition} of {topic:?}")));
+        self.account_work(steps).await;
     }
 
     /// Reserves space in the response for a matching record. If it does not fit, stops the

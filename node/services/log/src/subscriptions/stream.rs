@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures_util::future::{AbortHandle, Aborted, BoxFuture, abortable};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use kontiki_shards::wire::{Select, SelectPart, SelectedPart, SelectedRecords};
-use kontiki_shards::{Code, Error, Kind, boxed};
+use kontiki_shards::{Code, Error, Kind, boxed, filters};
 use kontiki_state::catalog::{CatalogVersion, Subscription};
 use kontiki_state::filter::FilterText;
 use kontiki_state::mutant::{self, Mutant};
@@ -61,7 +61,7 @@ pub struct SubscriptionStream {
     credit: u32,
     catalog: watch::Receiver<CatalogVersion>,
     refresh_at: Option<Instant>,
-    /// The error of a lost batch, which ends the stream once `prefetched` is delivered.
+    /// A lost batch or a filter's resource limit; ends the stream once `prefetched` is delivered.
     lost: Option<Error>,
     positions_due: Instant,
     positions_sent: bool,
@@ -462,6 +462,9 @@ impl SubscriptionStream {
                     tracing::debug!(partition, %error, "skipping a failed partition of a \
                          subscription");
                     if let Some(part) = self.cursors.all.get_mut(&PartitionId(partition)) {
+                        if filters::is_limit(&error) {
+                            self.lost = Some(error.about(format_args!("offset {}", part.next)));
+                        }
                         part.failed = true;
                         progressed = true;
                     }

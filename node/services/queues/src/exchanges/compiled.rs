@@ -118,7 +118,7 @@ impl CompiledRoutes {
     /// Returns the destination queues of a message, each once even if several keys match it.
     ///
     /// # Errors
-    /// Unknown exchange, or a routing key that is too long.
+    /// Unknown exchange, a routing key that is too long, or a filter at its resource limit.
     pub(crate) async fn route(
         &self,
         exchange: &str,
@@ -173,8 +173,8 @@ impl CompiledRoutes {
             }
             while !scratch.pending.is_empty() {
                 let (steps, errors) = scratch.evaluate_pending(exchange, content, turn.remaining());
-                filter_errors += errors;
                 turn.consume(steps).await;
+                filter_errors += errors?;
             }
         };
         queues.sort_unstable();
@@ -232,12 +232,18 @@ impl CompiledRoutes {
 
 impl Scratch {
     /// Evaluates the pending binding filters, until they have used about `left` steps of CPU cost.
-    /// Returns the steps used and the number of filters that returned an error.
+    /// Returns the steps used and the number of filters that returned an error, or the error of a
+    /// filter that reached a resource limit.
     ///
-    /// The message body is parsed anew in each call: parsed, it can be 100 times larger, so it is
-    /// not kept while the task yields. If parsing is expensive, the call may use twice its cost,
+    /// The message body is parsed anew in each call: parsed, it can be several times larger, so it
+    /// is not kept while the task yields. If parsing is expensive, the call may use twice its cost,
     /// even beyond `left`.
-    fn evaluate_pending(&mut self, exchange: &str, content: Content<'_>, left: u64) -> (u64, u64) {
+    fn evaluate_pending(
+        &mut self,
+        exchange: &str,
+        content: Content<'_>,
+        left: u64,
+    ) -> (u64, Result<u64, Error>) {
         let meta = Meta {
             topic: exchange,
             timestamp_ms: content.timestamp_ms,
@@ -252,13 +258,19 @@ impl Scratch {
         {
             let evaluation = filter.map(|filter| filter.route(&message));
             let (matches, taken) = evaluation.map_or((Ok(false), 0), |it| (it.matches, it.steps));
-            errors += u64::from(matches.is_err());
             // Charge one extra step of CPU cost, so that even trivial filters count toward the
             // limit.
             steps += taken + 1;
+            let matches = match filters::verdict(matches) {
+                Ok(matches) => matches,
+                Err(error) => {
+                    return (steps, Err(error.about(format_args!("exchange {exchange:?}"))));
+                }
+            };
+            errors += u64::from(matches.is_none());
             self.verdicts.insert(binding, matches.unwrap_or(false).into());
         }
-        (steps, errors)
+        (steps, Ok(errors))
     }
 }
 

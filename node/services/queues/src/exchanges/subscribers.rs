@@ -94,7 +94,11 @@ impl Subscriber {
         let (headers, key) = (NamedHeaders(&message.headers), message.key.as_deref());
         let content = kontiki_filter::Message::new(&headers, key, &message.body, Meta::default());
         let evaluation = filter.evaluate_with_cost(&content);
-        (evaluation.matches.unwrap_or(false), evaluation.steps + text.text.len() as u64)
+        // At a resource limit the message may match, so it is kept as a dead letter.
+        (
+            evaluation.matches.unwrap_or_else(|error| error.is_limit()),
+            evaluation.steps + text.text.len() as u64,
+        )
     }
 
     /// Marks a message as a dead letter of this subscription.

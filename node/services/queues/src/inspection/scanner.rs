@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_filter::Evaluation;
-use kontiki_shards::filters::{ScanFilter, YieldBudget};
+use kontiki_shards::filters::{self, ScanFilter, YieldBudget};
 use kontiki_shards::{Error, NameFilter};
 use kontiki_state::filter::FilterText;
 use tokio::time::Instant;
@@ -92,7 +92,7 @@ impl<'a> Scanner<'a> {
             let page = self.queues.peek(&self.request.queue, from, page_messages).await?;
             for (message, state) in &page.messages {
                 let is_spent = self.steps >= STEPS_MAX;
-                let matches = if is_spent { None } else { self.matches(message).await };
+                let matches = if is_spent { None } else { self.matches(message).await? };
                 if is_spent || matches == Some(true) && !accept(message, *state) {
                     let offset = offset_of(&message.message_id).expect("a queue built this id");
                     return Ok(Progress { next: Some(offset.0), ..progress });
@@ -110,14 +110,15 @@ impl<'a> Scanner<'a> {
         Ok(progress)
     }
 
-    /// Whether a message matches the filter; `None` if the filter fails to evaluate.
-    async fn matches(&mut self, message: &Message) -> Option<bool> {
-        let Some(filter) = &mut self.filter else { return Some(true) };
+    /// Whether a message matches the filter; `None` if the filter fails to evaluate. A resource
+    /// limit is an error.
+    async fn matches(&mut self, message: &Message) -> Result<Option<bool>, Error> {
+        let Some(filter) = &mut self.filter else { return Ok(Some(true)) };
         let Evaluation { matches, steps } = evaluate_filter(filter, &self.request.queue, message);
-        let matches = matches.ok();
         self.steps += steps;
         self.turn.consume(steps).await;
-        matches
+        filters::verdict(matches)
+            .map_err(|it| it.about(format_args!("message {}", message.message_id)))
     }
 }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use kontiki_filter::{Evaluation, Meta};
 use kontiki_raft::Shard;
 use kontiki_records::Header;
-use kontiki_shards::filters::{NamedHeaders, ScanFilter, YieldBudget};
+use kontiki_shards::filters::{self, NamedHeaders, ScanFilter, YieldBudget};
 use kontiki_shards::headers::properties::plain_copies;
 use kontiki_shards::options::bounds;
 use kontiki_shards::validation::{Validation, without_index};
@@ -169,7 +169,9 @@ async fn next_step(
         moves: BTreeMap::new(),
     };
     let to = match selector.select(task, page).await {
-        Err(error) if error.code == Code::SCHEMA_VIOLATION => return failed(error.detail),
+        Err(error) if error.code == Code::SCHEMA_VIOLATION || filters::is_limit(&error) => {
+            return failed(error.detail);
+        }
         selected => selected?,
     };
     let MessageSelector { mut counted, moves, .. } = selector;
@@ -204,7 +206,7 @@ struct RedriveFilter {
 impl MessageSelector<'_> {
     /// Selects the messages in `page` that the redrive moves, within its count and rate limits.
     /// Returns the offset at which the next step continues. Fails at a message that violates its
-    /// target's schema.
+    /// target's schema, or on which the filter reaches a resource limit.
     async fn select(&mut self, task: &RedriveTask, page: PeekPage) -> Result<u64, Error> {
         let left = match self.spec.max {
             0 => u64::MAX,
@@ -229,10 +231,15 @@ impl MessageSelector<'_> {
             if standing != DeliveryState::Available {
                 continue;
             }
+            let matches = match self.matcher.matches(self.name, &message).await {
+                Ok(matches) => matches,
+                // A failed step moves nothing, so end this one before the message.
+                Err(_) if self.counted.examined > 0 => return Ok(offset.0),
+                Err(error) => return Err(error),
+            };
             self.counted.examined += 1;
-            let matches = self.matcher.matches(self.name, &message).await;
-            self.counted.filter_errors += u64::from(matches.is_err());
-            if matches == Ok(true)
+            self.counted.filter_errors += u64::from(matches.is_none());
+            if matches == Some(true)
                 && let Some((target, validated)) = self.target_of(&message)
             {
                 if let Err(error) = self.check_schema(validated, &message) {
@@ -305,12 +312,13 @@ impl MessageSelector<'_> {
 }
 
 impl RedriveFilter {
-    /// Returns whether a message matches the filter, or an error if the filter fails to evaluate.
-    async fn matches(&mut self, queue: &str, message: &Message) -> Result<bool, ()> {
-        let Some(filter) = &mut self.filter else { return Ok(true) };
+    /// Returns whether a message matches the filter, as [`filters::verdict`] does.
+    async fn matches(&mut self, queue: &str, message: &Message) -> Result<Option<bool>, Error> {
+        let Some(filter) = &mut self.filter else { return Ok(Some(true)) };
         let Evaluation { matches, steps } = evaluate_filter(filter, queue, message);
         self.turn.consume(steps).await;
-        matches.map_err(|_| ())
+        filters::verdict(matches)
+            .map_err(|it| it.about(format_args!("message {}", message.message_id)))
     }
 }
 
@@ -369,7 +377,8 @@ mod tests {
         let all = async {
             let mut all = Vec::new();
             for _ in 0..count {
-                all.push(matcher.matches("dead", &message).await);
+                let verdict = matcher.matches("dead", &message).await;
+                all.push(verdict.map(|matches| matches == Some(true)).map_err(|_| ()));
             }
             all
         };

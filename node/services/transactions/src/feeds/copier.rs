@@ -164,10 +164,14 @@ impl Copier {
         if capacity > 0 {
             let limits = (self.pacing.read_bytes(capacity), capacity);
             let selection = self.source.select(&service, &reading, self.next, limits).await?;
+            if let Some(error) = selection.exceeded {
+                return Err(self.stop_at(self.next, error).await);
+            }
             if selection.records.is_empty() {
                 progress = Progress::Unmatched;
             }
-            let Selection { records, next, returned, failed, unmatched, expired_to } = selection;
+            let Selection { records, next, returned, failed, unmatched, expired_to, .. } =
+                selection;
             self.skipped.add(self.next, expired_to, self.stored.unwrap_or(0));
             // Records that expire while they are being copied are no loss, unless that fails.
             service.log.note_reader(self.source.key(), next, self.skipped);
@@ -263,7 +267,7 @@ impl Copier {
         })
     }
 
-    /// Returns the reason why copying stops at `offset`. If the queue refuses that record itself,
+    /// Returns the reason why copying stops at `offset`. If that record itself is the cause,
     /// first stores its offset as the position, which a [`skip`] expects.
     async fn stop_at(&mut self, offset: u64, error: Error) -> Error {
         let mut error = error.about(format_args!("record at offset {offset}"));

@@ -14,7 +14,7 @@ use kontiki_shards::leader_read::{ReadContext, ReadOutput};
 use kontiki_shards::wire::{
     PeerRequest as _, Select, SelectPart, SelectedPart, SelectedRecords, call,
 };
-use kontiki_shards::{Code, Error, Kind, Node, PartitionLocation, is_ready_leader};
+use kontiki_shards::{Code, Error, Kind, Node, PartitionLocation, filters, is_ready_leader};
 use kontiki_state::catalog::access::Access;
 use kontiki_state::catalog::{Feed, Subscription};
 use kontiki_state::partition::{PartitionState, Position, PositionKey, read};
@@ -46,6 +46,8 @@ pub(crate) struct Selection {
     pub(crate) unmatched: u64,
     /// The end of the requested records that retention had deleted; 0 if there are none.
     pub(crate) expired_to: u64,
+    /// The resource limit that the filter reached on the first requested record.
+    pub(crate) exceeded: Option<Error>,
 }
 
 /// A partition as the source of a feed.
@@ -189,7 +191,12 @@ impl Source {
             Some(SelectedPart::Done(selected)) if selected.next_offset > offset => {
                 self.decode(selected, payloads, max_records.min(RECORDS_MAX))
             }
-            Some(SelectedPart::Failed { failed, .. }) => Err(failed.into()),
+            Some(SelectedPart::Failed { failed, .. }) => match Error::from(failed) {
+                error if filters::is_limit(&error) => {
+                    Ok(Selection { next: offset, exceeded: Some(error), ..Selection::default() })
+                }
+                error => Err(error),
+            },
             Some(SelectedPart::Done(_)) | None => {
                 let detail = format!("no record at offset {offset} could be read: retrying");
                 Err(Error::new(Kind::Unavailable, Code::NOT_READY, detail))

@@ -1,7 +1,7 @@
 //! One step of a scan of events. The cursor is a position in a store, or a revision in a stream.
 
 use kontiki_broker::Error;
-use kontiki_broker::browse::{Meta, ScanFilter, YieldBudget};
+use kontiki_broker::browse::{Meta, ScanFilter, YieldBudget, verdict};
 use kontiki_broker::events::request::{EventFilter, Page, Read, Source, TagItem, TextMatch};
 use kontiki_broker::events::store_name;
 use kontiki_broker::subscriptions::{FilterText, Language};
@@ -116,7 +116,7 @@ async fn step(
         (store_name(store), if filter.is_some() { EXAMINED_MAX } else { EVENTS_MAX });
     let mut page = store::read(request.session, store, Read { limit: count, ..read }).await?;
     if let Some(filter) = filter {
-        select(&mut page, store, filter).await;
+        select(&mut page, store, filter).await?;
     }
     let (scanned, remaining) = progress(&page, start, is_backward);
     let (mut decoder, mut rows) = (Decoder::new(request, store), Vec::new());
@@ -139,12 +139,12 @@ async fn step(
 }
 
 /// Keeps the matching events of a store's page, and ends the page early at a limit.
-async fn select(page: &mut Page, store: &str, mut filter: ScanFilter) {
+async fn select(page: &mut Page, store: &str, mut filter: ScanFilter) -> Result<(), Error> {
     let (mut turn, mut cost) = (YieldBudget::default(), 0);
     for event in std::mem::take(&mut page.events) {
         if page.events.len() == EVENTS_MAX as usize || cost >= COST_MAX {
             page.next = Some(event.position);
-            return;
+            break;
         }
         let (content, offset) = (&event.content, event.position.saturating_sub(1));
         let tags = content.tags.join(" ");
@@ -157,12 +157,15 @@ async fn select(page: &mut Page, store: &str, mut filter: ScanFilter) {
         let meta = Meta { topic: store, offset, timestamp_ms: event.time_ms, ..Meta::default() };
         let result =
             filter.evaluate(&headers, Some(content.stream.as_bytes()), &content.data, meta);
-        if result.matches == Ok(true) {
+        let matches = verdict(result.matches)
+            .map_err(|error| error.about(format_args!("event at position {}", event.position)))?;
+        if matches == Some(true) {
             page.events.push(event);
         }
         cost += result.steps;
         turn.consume(result.steps).await;
     }
+    Ok(())
 }
 
 /// Returns the number of cursors that a page has passed, and the number that are left.

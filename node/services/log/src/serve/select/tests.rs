@@ -23,6 +23,7 @@ async fn run_filter(filter: &str, count: usize, value: &str) -> ([u64; 3], u64) 
         records: 10_000,
         bytes: 64 << 20,
         has_selection: false,
+        exceeded: None,
         until: Instant::now() + Duration::from_secs(3_600),
         turn: YieldBudget::default(),
         decompressor: Decompressor::default(),
@@ -44,11 +45,27 @@ async fn yields_are_proportional_to_filter_cost() {
     assert_eq!(run_filter("key == null", 60, "").await, ([60, 0, 0], 0));
     assert_eq!(run_filter("key == null", 640, "").await, ([640, 0, 0], 10));
     assert_eq!(run_filter(costly, 30, &body(80)).await, ([30, 0, 0], 30));
-    assert_eq!(
-        run_filter(costly, 3, &body(800)).await,
-        ([0, 0, 3], 3),
-        "the cost limit is exceeded"
-    );
+}
+
+#[tokio::test]
+async fn filtering_stops_before_a_record_that_reaches_a_resource_limit() {
+    let filter = Filter::cel("meta.offset != 2 || body.all(x, body.all(y, x + y > 0))").ok();
+    let mut budget = Budget {
+        records: 10_000,
+        bytes: 64 << 20,
+        has_selection: false,
+        exceeded: None,
+        until: Instant::now() + Duration::from_secs(3_600),
+        turn: YieldBudget::default(),
+        decompressor: Decompressor::default(),
+        decompressed_bytes_max: 64 << 20,
+    };
+    let mut selected = SelectedRecords::default();
+    let batch = batch(4, &format!("[{}]", vec!["1"; 800].join(",")));
+    let chosen = budget.filter_batch(&batch, filter.as_ref(), Meta::default(), &mut selected).await;
+    let (_, offsets) = chosen.expect("a valid batch").expect("two records match");
+    assert_eq!((offsets, selected.next_offset, selected.failed), (vec![0, 1], 2, 0));
+    assert!(budget.exceeded.is_some_and(|error| filters::is_limit(&error)));
 }
 
 #[tokio::test]
@@ -60,6 +77,7 @@ async fn expensive_filter_stops_soon_after_the_time_limit() {
         records: 10_000,
         bytes: 64 << 20,
         has_selection: false,
+        exceeded: None,
         until: Instant::now(),
         turn: YieldBudget::default(),
         decompressor: Decompressor::default(),
@@ -79,6 +97,7 @@ async fn a_record_above_the_size_limit_of_a_batch_is_returned_compressed() {
         records: 10_000,
         bytes: 1 << 20,
         has_selection: false,
+        exceeded: None,
         until: Instant::now() + Duration::from_secs(3_600),
         turn: YieldBudget::default(),
         decompressor: Decompressor::default(),
@@ -105,6 +124,7 @@ async fn records_of_a_sparse_batch_keep_their_offsets() {
             records: 10_000,
             bytes: 64 << 20,
             has_selection: false,
+            exceeded: None,
             until: Instant::now() + Duration::from_secs(3_600),
             turn: YieldBudget::default(),
             decompressor: Decompressor::default(),

@@ -1,6 +1,6 @@
 use std::sync::Arc;
 
-use kontiki_filter::limits::COST_MAX;
+use kontiki_filter::limits::COST_LIMIT_MIN;
 use kontiki_shards::filters::counting_yields;
 use kontiki_state::catalog::{BindingId, Route};
 use kontiki_state::filter::{FilterText, Language, PatternSyntax};
@@ -134,7 +134,7 @@ async fn expensive_filters_yield_after_each_evaluation() {
     let filter = "body.l.all(x, body.l.all(y, x + y > 0))";
     let body = format!("{{\"l\": [{}]}}", vec!["1"; 80].join(","));
     let (steps, _) = costs(filter, &body);
-    assert!(steps > YIELD_STEPS && steps < COST_MAX, "{steps}");
+    assert!(steps > YIELD_STEPS && steps < COST_LIMIT_MIN, "{steps}");
     let compiled = table();
     let all = bind_many(&compiled, 7, filter);
     let (found, yields) = counting_yields(route(&compiled, "m", &body)).await;
@@ -142,16 +142,20 @@ async fn expensive_filters_yield_after_each_evaluation() {
 }
 
 #[tokio::test]
-async fn a_filter_that_costs_too_much_matches_nothing_and_is_counted() {
+async fn a_filter_that_costs_too_much_fails_the_message() {
     let filter = "body.l.all(x, body.l.all(y, x + y > 0))";
     let body = format!("{{\"l\": [{}]}}", vec!["1"; 800].join(","));
     let (steps, parsing) = costs(filter, &body);
-    assert!(steps == COST_MAX && parsing < YIELD_STEPS, "{steps} {parsing}");
+    assert!(steps == COST_LIMIT_MIN && parsing < YIELD_STEPS, "{steps} {parsing}");
     let compiled = table();
     bind_many(&compiled, 3, filter);
-    // No filter matches, so the message goes to the alternate exchange.
-    let (found, yields) = counting_yields(route(&compiled, "m", &body)).await;
-    assert_eq!((found, yields), ((vec![9], 3), 3));
+    let content =
+        Content { headers: &[], key: None, body: body.as_bytes(), timestamp_ms: 0, priority: 0 };
+    let mut turn = YieldBudget::default();
+    let (routed, yields) = counting_yields(compiled.route("d", &["m"], content, &mut turn)).await;
+    assert_eq!((routed.is_err_and(|error| filters::is_limit(&error)), yields), (true, 1));
+    // The filters that were still pending do not affect the next message.
+    assert_eq!(route(&compiled, "k", "{\"n\": 2}").await, (vec![1, 2], 0));
 }
 
 #[tokio::test]

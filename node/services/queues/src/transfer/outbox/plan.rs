@@ -7,7 +7,7 @@ use bytes::Bytes;
 use kontiki_records::{BatchBuilder, Header};
 use kontiki_shards::batch::BATCH_BYTES;
 use kontiki_shards::batch::Record;
-use kontiki_shards::filters::YieldBudget;
+use kontiki_shards::filters::{self, YieldBudget};
 use kontiki_shards::leader_read::lost_messages;
 use kontiki_shards::wire::DeliveredMessage;
 use kontiki_shards::{Code, Error, Kind, Node, PartitionLocation, ProposeOptions};
@@ -56,12 +56,15 @@ pub(super) struct Target {
 }
 
 /// Consecutive messages that move to the same destination queues.
+#[derive(Default)]
 pub(super) struct TransferBatch {
     pub(super) messages: Vec<(OutboxMessage, Record)>,
     /// The destination queues. If there are none, the messages are unroutable.
     pub(super) targets: Vec<Target>,
     /// Whether all destinations were excluded because the messages would form a dead-letter cycle.
     pub(super) is_cycle: bool,
+    /// Whether a binding's filter reached a resource limit on the only message, which must wait.
+    is_undecided: bool,
 }
 
 /// A message to move, with its record.
@@ -90,7 +93,7 @@ pub(super) async fn transfer_batch(
     let keeps = rules::keeps_unroutable(&source.settings)
         && matches!(route.goal, TransferGoal::Exchange { .. })
         && !route.shared;
-    if run.targets.is_empty() && !keeps {
+    if run.targets.is_empty() && !keeps && !run.is_undecided {
         // Before dropping messages, make sure that the local catalog is up to date.
         queues.node.catalog_barrier(Instant::now() + STEP_TIMEOUT).await?;
         let current = Source::of(queues, source.shard, source.queue);
@@ -101,7 +104,8 @@ pub(super) async fn transfer_batch(
         run = plan(queues, source, route, loaded.clone()).await?;
     }
     // Skip the kept dead letters that still have no route, because later ones may have one.
-    while keeps && run.targets.is_empty() && route.parked == Some(NO_ROUTE) {
+    let waits = |run: &TransferBatch| run.is_undecided || keeps && run.targets.is_empty();
+    while waits(&run) && route.parked == Some(NO_ROUTE) {
         loaded.drain(..run.messages.len());
         if loaded.is_empty() {
             let detail = format!("the dead letters of queue {:?} have no route", source.name);
@@ -109,7 +113,7 @@ pub(super) async fn transfer_batch(
         }
         run = plan(queues, source, route, loaded.clone()).await?;
     }
-    if keeps && run.targets.is_empty() {
+    if waits(&run) {
         let messages: Vec<OutboxMessage> = run.messages.into_iter().map(|(one, _)| one).collect();
         return source.park(queues, route, &messages, vec![NO_ROUTE], None).await;
     }
@@ -219,9 +223,8 @@ async fn plan(
     route: &TransferRoute,
     loaded: Vec<LoadedMessage>,
 ) -> Result<TransferBatch, Error> {
-    let mut run = TransferBatch { messages: Vec::new(), targets: Vec::new(), is_cycle: false };
-    let mut sum = BATCH_BYTES;
-    let mut turn = YieldBudget::default();
+    let mut run = TransferBatch::default();
+    let (mut sum, mut turn) = (BATCH_BYTES, YieldBudget::default());
     // All messages have the same target, unless an exchange routes them.
     let fixed = match &route.goal {
         _ if route.shared => None,
@@ -243,7 +246,13 @@ async fn plan(
             let mut all = set_routing_headers(source, (name, key.as_deref()), &mut record);
             all.extend_from_slice(&bcc);
             if !route.shared {
-                targets = routed(queues, source, (name, &all), &record, &mut turn).await?;
+                let found = routed(queues, source, (name, &all), &record, &mut turn).await;
+                if found.as_ref().is_err_and(filters::is_limit) {
+                    run.is_undecided = is_first;
+                    run.messages.extend(is_first.then_some((message, record)));
+                    break;
+                }
+                targets = found?;
             }
             keys::store_bcc(&mut record.headers, &bcc);
             if let Some(stripped) = &mut stripped {
