@@ -25,3 +25,14 @@ def test_a_message_follows_the_bindings(client, name):
     client.delete_exchange(name, missing_ok=True)
     with pytest.raises(kontiki.InvalidError, match="fanout"):
         client.create_exchange(name, "broadcast")
+
+
+def test_a_publish_to_a_missing_queue_fails_and_so_does_its_unit(
+    client: kontiki.Client, name: str
+) -> None:
+    client.create_queue(name)
+    with pytest.raises(kontiki.NotFoundError, match="does not exist"):
+        client.publish("", f"{name}-typo", "m")
+    with pytest.raises(kontiki.NotFoundError, match="does not exist"):
+        client.unit().send(name, "m").publish("", f"{name}-typo", "m").commit()
+    assert not client.receive(name)

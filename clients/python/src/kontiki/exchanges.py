@@ -117,8 +117,9 @@ class AsyncExchangeCalls:
     ) -> int:
         """Publishes a message, and returns the number of queues that have stored it.
 
-        An unroutable `mandatory` message raises `NotFoundError`. If one queue fails, others may
-        have the message, so that is not retried. `Unit.publish` reaches all queues or none.
+        An unroutable `mandatory` message raises `NotFoundError`, as does a missing queue with the
+        default exchange `""`. If one queue fails, others may have the message, so that is not
+        retried. `Unit.publish` reaches all queues or none.
         """
         publication = pb.Publication(
             routing_key=routing_key, mandatory=mandatory, message=encode_message(message)

@@ -262,3 +262,23 @@ async fn kept_bcc_keys_route_dead_letters_and_stay_hidden() {
     assert_eq!(records(&fetched.batches).len(), 2);
     assert!(!fetched.batches.iter().any(|batch| shows_key(batch)));
 }
+
+#[tokio::test(start_paused = true)]
+async fn every_key_of_a_native_publish_to_a_default_exchange_must_name_a_queue() {
+    let node = node().await;
+    queue(&node, "a", &[]).await;
+    let native =
+        |key: &str, cc: &[&str]| Publication { requires_queues: true, ..with(key, "m", cc, &[]) };
+    for name in ["", "vhost:/:"] {
+        let sent = vec![native("typo", &[]), native("a", &["typo"]), native("", &[])];
+        for result in publish(&node, name, sent).await {
+            let error = result.unwrap_err();
+            assert_eq!((error.kind, error.code), (Kind::NotFound, Code::RETURNED));
+            assert!(error.detail.contains("does not exist"), "{error}");
+        }
+    }
+    let sent = vec![native("", &["a"]), publication("typo", "m")];
+    assert_eq!(copies(&publish(&node, "", sent).await), [1, 0]);
+    assert_eq!(copies(&publish(&node, "amq.direct", vec![native("typo", &[])]).await), [0]);
+    assert_eq!(bodies(&node, "a").await.len(), 1);
+}

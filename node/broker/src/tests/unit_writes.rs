@@ -105,6 +105,7 @@ async fn an_invalid_write_is_named_and_nothing_is_stored() {
     node.create("table", 1, Overrides { cleanup_policy, ..Overrides::default() }).await;
     let receipt = leased(&node).await;
     let mandatory = Publication { mandatory: true, ..publication("none", "m") };
+    let misspelt = Publication { requires_queues: true, ..publication("otu", "m") };
     let reply = publication("amq.rabbitmq.reply-to.node:1:00", "m");
     let half = publication("jobs", &"x".repeat(UNIT_BYTES_MAX / 2));
     let producer = Some(Producer { id: 1, epoch: 0, base_sequence: 0 });
@@ -112,6 +113,7 @@ async fn an_invalid_write_is_named_and_nothing_is_stored() {
         (send("jobs", &[]), Code::INVALID_FIELD, "the number of messages is 0"),
         (send("none", &["m"]), Code::UNKNOWN_QUEUE, "(queue \"none\")"),
         (publish("", vec![mandatory]), Code::RETURNED, "to no queue"),
+        (publish("", vec![misspelt]), Code::RETURNED, "queue \"otu\" does not exist"),
         (publish("", vec![reply]), Code::UNSUPPORTED, "direct reply"),
         (
             publish("", vec![Publication { cc: vec!["out".to_owned()], ..half }]),

@@ -41,7 +41,8 @@ pub(crate) fn publications_from_wire(
         let v1::Publication { routing_key, mandatory, message, cc, bcc } = publication;
         let message = message_from_wire(message.unwrap_or_default())
             .map_err(|error| error.about(format_args!("messages[{index}]")))?;
-        Ok(Publication { routing_key, cc, bcc, mandatory, message, ..Publication::default() })
+        let native = Publication { requires_queues: true, ..Publication::default() };
+        Ok(Publication { routing_key, cc, bcc, mandatory, message, ..native })
     });
     publications.collect()
 }

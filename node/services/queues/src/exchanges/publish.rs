@@ -16,13 +16,14 @@ use kontiki_shards::options::bounds;
 use kontiki_shards::validation::Validation;
 use kontiki_shards::{Code, Error, Kind, Share};
 use kontiki_state::Rejection;
-use kontiki_state::catalog::sns;
+use kontiki_state::catalog::{host, sns};
 use kontiki_state::mutant::{self, Mutant};
 use kontiki_state::queue::{HORIZON_MS_MAX, QueueSettings};
 use kontiki_storage::id::TopicId;
 use tokio::time::Instant;
 
 use crate::exchanges::publisher::PublishTicket;
+use crate::exchanges::route::missing_queue;
 use crate::exchanges::subscribers::{Diversions, Subscriber};
 use crate::limits::check_count;
 use crate::lookup::{Destination, destination, find, queue_error, unknown_queue};
@@ -56,6 +57,8 @@ pub struct Publication {
     pub keeps_bcc: bool,
     /// Whether an unroutable message fails; otherwise it is dropped and counted.
     pub mandatory: bool,
+    /// Whether, on a default exchange, every key must name a queue. This is the native rule.
+    pub requires_queues: bool,
     /// Whether this is a second form of the request's previous message. If one of the two violates
     /// a schema or cannot be routed, both fail.
     pub is_variant: bool,
@@ -70,6 +73,9 @@ impl Publication {
     #[must_use]
     pub fn unroutable_error(&self, exchange: &str) -> Error {
         let key = &self.routing_key;
+        if self.requires_queues && host::local(exchange).is_empty() {
+            return missing_queue(key);
+        }
         let further = match self.cc.len() + self.bcc.len() {
             0 => String::new(),
             count => format!(" (and {count} more keys)"),

@@ -1,7 +1,7 @@
 //! Routes a message through any exchange: a default one, a built-in one or a declared one.
 
 use kontiki_shards::filters::YieldBudget;
-use kontiki_shards::{Error, Kind};
+use kontiki_shards::{Code, Error, Kind};
 use kontiki_state::catalog::{Catalog, Exchange, ParameterKey, host};
 use kontiki_storage::id::TopicId;
 
@@ -38,6 +38,25 @@ impl Queues {
             result => result,
         }
     }
+
+    /// Checks that each of a message's `keys` names a queue of the default exchange `exchange`.
+    pub(super) fn require_queues(&self, exchange: &str, keys: &[&str]) -> Result<(), Error> {
+        // A message that has only CC or BCC keys has an empty routing key.
+        let mut names = keys.iter().filter(|key| !key.is_empty());
+        self.node.catalog.read(|catalog| {
+            let missing = names.find(|key| route_default(catalog, exchange, key).is_none());
+            missing.map_or(Ok(()), |key| Err(missing_queue(key)))
+        })
+    }
+}
+
+/// Returns the error for a key that names no queue. Its code is that of any unroutable message.
+pub(super) fn missing_queue(key: &str) -> Error {
+    let detail = format!(
+        "queue {key:?} does not exist, so the message was not stored: create the queue, or check \
+         the routing key"
+    );
+    Error::new(Kind::NotFound, Code::RETURNED, detail)
 }
 
 /// Returns the queue named by a routing key on a default exchange. In an AMQP virtual host, the key

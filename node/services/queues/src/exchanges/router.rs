@@ -68,7 +68,8 @@ impl PublishRouter<'_> {
     /// queues and streams, some of which may have been deleted meanwhile.
     ///
     /// # Errors
-    /// A routing key is invalid, the exchange was deleted, or the deadline has passed.
+    /// A key is invalid or names no required queue, the exchange was deleted, or the deadline has
+    /// passed.
     pub async fn route(
         &mut self,
         at: usize,
@@ -81,7 +82,13 @@ impl PublishRouter<'_> {
                 queues.node.supports(FeatureLevel::TTL_AFTER_DELAY);
         }
         add_routing_headers(publication, exchange);
-        publication.check_keys().map_err(|error| error.about(format_args!("messages[{at}]")))?;
+        let about = |error: Error| error.about(format_args!("messages[{at}]"));
+        publication.check_keys().map_err(about)?;
+        if publication.requires_queues && host::local(exchange).is_empty() {
+            queues.require_queues(exchange, &publication.keys()).map_err(about)?;
+            // The queue may still be deleted before it stores the message.
+            publication.mandatory = true;
+        }
         let timed_out = || Error::leader_timeout(&format!("exchange {exchange:?}"));
         if Instant::now() >= self.deadline {
             return Err(timed_out());

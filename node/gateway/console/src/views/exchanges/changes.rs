@@ -163,7 +163,8 @@ struct NewPublication {
 fn publication(routing_key: &str, Parts { key, value, headers }: Parts) -> Publication {
     let message =
         NewMessage { key, body: value.unwrap_or_default(), headers, ..NewMessage::default() };
-    Publication { routing_key: routing_key.to_owned(), message, ..Publication::default() }
+    let routing_key = routing_key.to_owned();
+    Publication { routing_key, message, requires_queues: true, ..Publication::default() }
 }
 
 /// Encodes a message with the schema of the destinations that its typed form is routed to.
