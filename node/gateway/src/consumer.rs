@@ -271,6 +271,7 @@ impl<Q: QueueOperations> Consumer<Q> {
             // No heartbeat timer is needed while a receive request is in flight, because that
             // request counts as a heartbeat.
             let needs_tick = !self.is_receiving() || self.capacity() < RECEIVE_MESSAGES_MAX;
+            let is_idle = !self.is_receiving() && self.pending_heartbeat.is_none();
             tokio::select! {
                 Some(done) = self.settling.next(), if !self.settling.is_empty() => {
                     return Ok(ConsumerEvent::Settled(self.on_settled(done)));
@@ -294,6 +295,7 @@ impl<Q: QueueOperations> Consumer<Q> {
                 // Sleep until a fixed time, so that other events in this loop do not postpone the
                 // heartbeat.
                 () = tokio::time::sleep_until(self.next_tick), if needs_tick => self.tick(),
+                () = self.attachment.queue_deleted(), if is_idle => self.tick(),
             }
         }
     }

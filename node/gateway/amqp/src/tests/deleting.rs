@@ -1,6 +1,10 @@
-//! Tests that rejected messages are dead-lettered even if their queue is deleted right afterward.
+//! Tests of deleting a queue: its rejected messages are still dead-lettered, and its consumers are
+//! canceled.
+
+use std::time::Duration;
 
 use kontiki_broker::testing::eventually;
+use tokio::time::Instant;
 
 use super::client::{Client, recv, send, table, text};
 use super::node::TestNode;
@@ -151,5 +155,23 @@ async fn an_unused_queue_expires_on_time() {
     for exists in [true, false] {
         tokio::time::sleep(std::time::Duration::from_millis(80)).await;
         assert_eq!(node.session().queue_info("brief").is_ok(), exists);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_consumer_without_credit_is_canceled_before_its_next_heartbeat() {
+    let node = TestNode::start().await;
+    for kind in ["classic", "stream"] {
+        let (mut client, mut other) = (node.connect().await, node.connect().await);
+        client.declare(kind, &[("x-queue-type", text(kind))]).await;
+        client.qos(1, false).await;
+        client.consume(kind, &[]).await;
+        other.publish(kind, &["a"]).await;
+        client.delivery().await;
+        send!(other, Queue, queue::Delete, queue = kind.into());
+        recv!(other, Queue, queue::DeleteOk);
+        let deleted_at = Instant::now();
+        assert_eq!(recv!(client, Basic, basic::Cancel).consumer_tag.as_str(), kind);
+        assert!(deleted_at.elapsed() < Duration::from_secs(2), "{kind}");
     }
 }

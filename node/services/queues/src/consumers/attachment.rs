@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use kontiki_shards::Node;
 use kontiki_shards::PartitionLocation;
+use kontiki_state::catalog::Topic;
 use kontiki_storage::id::ShardId;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::credit::CreditState;
@@ -32,6 +34,7 @@ pub struct Attachment {
     state: Mutex<AttachmentState>,
     credit: Mutex<CreditState>,
     is_listed: AtomicBool,
+    deletion: Notify,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -75,9 +78,25 @@ impl Attachment {
     /// Creates a consumer of `queue`. An exclusive one excludes all others.
     #[must_use]
     pub fn new(queue: &str, id: &str, priority: i32, is_exclusive: bool) -> Arc<Self> {
-        let (turn, state, credit, is_listed) = Default::default();
+        let (turn, state, credit, is_listed, deletion) = Default::default();
         let (queue, id) = (queue.into(), id.into());
-        Arc::new(Self { queue, id, priority, is_exclusive, turn, state, credit, is_listed })
+        Arc::new(Self {
+            queue,
+            id,
+            priority,
+            is_exclusive,
+            turn,
+            state,
+            credit,
+            is_listed,
+            deletion,
+        })
+    }
+
+    /// Completes when the queue seems to be deleted. This is a hint for a consumer that is not
+    /// receiving, whose next heartbeat then gets the error. Cancel safe.
+    pub async fn queue_deleted(&self) {
+        self.deletion.notified().await;
     }
 
     /// Returns the key by which the consumer's leases name it; 0 before its first request.
@@ -158,6 +177,20 @@ impl Attachments {
 
     pub(super) fn contains(&self, key: u64) -> bool {
         self.lock().values().any(|all| all.contains_key(&key))
+    }
+
+    pub(super) fn consumers(&self) -> Vec<Arc<Attachment>> {
+        self.lock().values().flat_map(BTreeMap::values).filter_map(Weak::upgrade).collect()
+    }
+
+    /// Wakes the consumers whose queues are deleted.
+    pub(super) fn notify_deleted(&self, node: &Node) {
+        for consumer in self.consumers() {
+            let Some(location) = consumer.state().location else { continue };
+            if !node.catalog.read(|it| it.topic(location.topic).is_some_and(Topic::is_active)) {
+                consumer.deletion.notify_one();
+            }
+        }
     }
 
     /// Lists each consumer under the shard that hosts its queue now.

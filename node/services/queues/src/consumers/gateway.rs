@@ -379,7 +379,7 @@ impl Queues {
 
 /// Sends this node's heartbeats. They overlap, so that a lost one does not delay the next.
 pub(crate) async fn send_heartbeats(queues: &Arc<Queues>) {
-    let mut pending = Tasks::<()>::default();
+    let (mut pending, mut catalog) = (Tasks::<()>::default(), queues.node.catalog.watch());
     loop {
         let is_delivering = &queues.attachments.is_delivering;
         let was_delivering = is_delivering.swap(false, Ordering::Relaxed);
@@ -391,6 +391,10 @@ pub(crate) async fn send_heartbeats(queues: &Arc<Queues>) {
             is_due = Instant::now() >= heartbeat_at;
             if is_due || was_delivering || is_delivering.load(Ordering::Relaxed) {
                 return_stalled(queues);
+            }
+            // One scan for all recent changes costs less than waking every consumer for each.
+            if catalog.borrow_and_update().has_changed() {
+                queues.attachments.notify_deleted(&queues.node);
             }
         }
         pending.take_finished();
@@ -408,11 +412,7 @@ pub(crate) async fn send_heartbeats(queues: &Arc<Queues>) {
 
 /// Returns the messages that consumers have not taken since the previous call.
 fn return_stalled(queues: &Arc<Queues>) {
-    let all = queues.attachments.lock();
-    let consumers: Vec<_> =
-        all.values().flat_map(|all| all.values()).filter_map(Weak::upgrade).collect();
-    drop(all);
-    for consumer in consumers {
+    for consumer in queues.attachments.consumers() {
         let is_stalled = consumer.credit().cancel_if_stalled();
         if consumer.credit().has_unseen {
             let returning = Arc::clone(queues).return_unseen(consumer, is_stalled);

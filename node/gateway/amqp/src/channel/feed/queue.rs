@@ -98,12 +98,13 @@ impl QueueConsumer {
         loop {
             let (host, queue) = (sink.conn.host(), sink.origin.native.clone());
             let session = host.session();
-            if !has_demand
-                && let Ok(requested) =
-                    timeout(session.heartbeat_interval(&queue), sink.next_demand()).await
-            {
-                requested?;
-                has_demand = true;
+            if !has_demand {
+                has_demand = tokio::select! {
+                    biased;
+                    requested = sink.next_demand() => requested.map(|_| true)?,
+                    () = self.attachment.queue_deleted() => false,
+                    () = sleep(session.heartbeat_interval(&queue)) => false,
+                };
             }
             if has_demand {
                 let demand = *sink.demand.borrow();

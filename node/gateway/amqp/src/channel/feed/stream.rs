@@ -11,7 +11,7 @@ use bytes::Bytes;
 use kontiki_broker::fetch::{FetchPartition, FetchedRecords, Isolation, Request};
 use kontiki_broker::offsets::{OffsetSpec, Query};
 use kontiki_broker::options::bounds::{BATCH_BYTES_MAX, WAIT_MS_MAX};
-use kontiki_broker::{Code, Error, Routing, Session, host};
+use kontiki_broker::{Code, Error, Kind, Routing, Session, host};
 use kontiki_records::{Batch, BatchHeader, Limits, Record, RecordIter};
 
 use super::FeedSink;
@@ -27,7 +27,7 @@ const OFFSET: &str = "x-stream-offset";
 const FETCH_BYTES: u32 = 512 << 10;
 /// The search for the newest message doubles its range this many times, starting at one offset.
 const REWIND_DOUBLINGS: u32 = 16;
-/// How often a waiting consumer checks that no partition was added to its topic.
+/// How often a waiting consumer checks that its topic exists, and has no new partition.
 const PARTITION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Read position and filter of one stream consumer.
@@ -72,7 +72,16 @@ impl StreamReader {
     }
 
     pub(super) async fn run(mut self: Box<Self>, mut sink: FeedSink) {
-        while let Some(max) = sink.next_demand().await {
+        loop {
+            let host = sink.conn.host();
+            let requested = tokio::select! {
+                biased;
+                requested = sink.next_demand() => requested,
+                error = topic_deleted(host.session(), &self.topic) => {
+                    return sink.send(Err(error)).await;
+                }
+            };
+            let Some(max) = requested else { return };
             match sink.unless_stopped(Box::pin(self.read(&sink, max))).await {
                 Some(Ok(messages)) => sink.send(Ok(messages)).await,
                 Some(Err(error)) => return sink.send(Err(error)).await,
@@ -153,6 +162,20 @@ async fn partitions_added(session: &Session, topic: &str) -> Error {
             return error;
         }
         tokio::time::sleep(PARTITION_CHECK_INTERVAL).await;
+    }
+}
+
+/// Waits until the topic is deleted. A consumer without credit has no fetch that would report it.
+async fn topic_deleted(session: &Session, topic: &str) -> Error {
+    loop {
+        tokio::time::sleep(PARTITION_CHECK_INTERVAL).await;
+        // Only a request can tell a deleted topic from a stale copy of the catalog.
+        if session.stream_partitions(topic).is_none()
+            && let Err(error) = Box::pin(resolve_offset(session, topic, OffsetSpec::Earliest)).await
+            && error.kind == Kind::NotFound
+        {
+            return error;
+        }
     }
 }
 
