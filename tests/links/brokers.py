@@ -71,7 +71,7 @@ def check_rabbitmq(folder):
         with Guide("migrate/rabbitmq.md", folder, env) as guide:
             skipped = json.loads(guide.run("api/definitions"))["skipped"]
             equal(
-                [(it["name"], it["skipped"]) for it in skipped],
+                [(it["name"], it["skipped"]) for it in skipped if it["name"] != "guest"],
                 [("internal", "shovel"), ("both", "federation-upstream-set")],
             )
             leader = cluster.leader_of("orders")

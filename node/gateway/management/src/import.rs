@@ -28,11 +28,15 @@ const CLUSTER_LISTS: [(&str, usize); 5] = [
 const VHOST_LISTS: [(&str, usize); 5] =
     [("parameters", 1), ("policies", 1), ("queues", 32), ("exchanges", 32), ("bindings", 64)];
 /// The components of parameters, and the keys of policies, that move messages between brokers.
-const LINK_KINDS: [&str; 3] = ["shovel", "federation-upstream", "federation-upstream-set"];
+const LINK_KINDS: [&str; 4] =
+    ["shovel", "federation-upstream", "federation-upstream-set", "federation-upstream-pattern"];
 /// The query parameter with which an import leaves them out.
 const SKIP_FLAG: &str = "skip_links";
 /// The name and the password of RabbitMQ's default user.
 const GUEST: &str = "guest";
+/// The exchanges that every virtual host has.
+const BUILT_IN_EXCHANGES: [&str; 6] =
+    ["", "amq.direct", "amq.fanout", "amq.topic", "amq.headers", "amq.match"];
 
 pub(crate) async fn import(call: &RequestContext, only: Option<&str>, body: &Value) -> Result {
     call.require_tag(Tag::Administrator)?;
@@ -52,6 +56,9 @@ pub(crate) async fn import(call: &RequestContext, only: Option<&str>, body: &Val
     }
     if only.is_none() {
         skipped.extend(skip_users(call, &mut body)?);
+    }
+    for (list, _) in &lists {
+        skipped.extend(skip_items(list, &mut body));
     }
     let body = &body;
     for (list, _) in &lists {
@@ -149,6 +156,57 @@ fn skip_users(call: &RequestContext, body: &mut Value) -> Result<Vec<Value>> {
     Ok(skipped)
 }
 
+/// Removes the items of a list that need not or cannot be created, and describes each omission.
+fn skip_items(list: &str, body: &mut Value) -> Vec<Value> {
+    let mut skipped = Vec::new();
+    let Some(items) = body.get_mut(list).and_then(Value::as_array_mut) else { return skipped };
+    items.retain(|item| !is_implicit(list, item));
+    items.retain(|item| {
+        let Some(reason) = omission(list, item) else { return true };
+        let (vhost, name) = (&item["vhost"], &item["name"]);
+        let mut entry = json!({ "list": list, "vhost": vhost, "name": name, "skipped": reason });
+        if list == "bindings" {
+            entry["name"] = item["source"].clone();
+            entry["destination"] = item["destination"].clone();
+        }
+        skipped.push(entry);
+        // A user is imported without its limits.
+        list == "users"
+    });
+    skipped
+}
+
+/// Whether every cluster has this item already.
+fn is_implicit(list: &str, item: &Value) -> bool {
+    match list {
+        "global_parameters" => item["name"] == "internal_cluster_id",
+        "exchanges" => BUILT_IN_EXCHANGES.into_iter().any(|name| item["name"] == name),
+        "bindings" => item["source"] == "" && item["routing_key"] == item["destination"],
+        _ => false,
+    }
+}
+
+/// Returns why an item, or a part of it, is not imported.
+fn omission(list: &str, item: &Value) -> Option<&'static str> {
+    let is_reserved = |field: &str, is_exchange: bool| {
+        let name = item[field].as_str().unwrap_or_default();
+        name.starts_with("amq.") && !(is_exchange && BUILT_IN_EXCHANGES.contains(&name))
+    };
+    let to_exchange = matches!(item["destination_type"].as_str(), Some("e" | "exchange"));
+    match list {
+        "users" if item["limits"].as_object().is_some_and(|it| !it.is_empty()) => {
+            Some("the user's limits")
+        }
+        "queues" | "exchanges" if is_reserved("name", list == "exchanges") => Some("reserved name"),
+        "bindings" if item["source"] == "" => Some("binding of the default exchange"),
+        "bindings" if is_reserved("source", true) => Some("source with a reserved name"),
+        "bindings" if is_reserved("destination", to_exchange) => {
+            Some("destination with a reserved name")
+        }
+        _ => None,
+    }
+}
+
 /// Rejects a permission whose user is neither in the file nor in the cluster, as RabbitMQ does.
 fn check_users_exist(call: &RequestContext, body: &Value) -> Result<()> {
     let mut names = permissions::user_names(call)?;
@@ -187,7 +245,6 @@ async fn add(call: &RequestContext, only: Option<&str>, list: &str, item: &Value
             let host = fields::text_or(item, "vhost", "/")?;
             user_limits::put_topic_permission(call, host, text(item, "user")?, item).await
         }
-        "global_parameters" if name()? == "internal_cluster_id" => Ok(ApiResponse::NoContent),
         "global_parameters" => parameters::put(call, Component::Global, "/", name()?, item).await,
         "parameters" => {
             parameters::put_runtime(call, text(item, "component")?, host()?, name()?, item).await
@@ -195,9 +252,6 @@ async fn add(call: &RequestContext, only: Option<&str>, list: &str, item: &Value
         "policies" => parameters::put(call, Component::Policy, host()?, name()?, item).await,
         "bindings" => {
             let (from, to) = (text(item, "source")?, text(item, "destination")?);
-            if from.is_empty() || from.starts_with("amq.rabbitmq.") || to.starts_with("amq.gen-") {
-                return Ok(ApiResponse::NoContent);
-            }
             BindingEndpoints::new(from, text(item, "destination_type")?, to)?
                 .bind(&call.host(host()?)?, item)
                 .await
@@ -205,7 +259,6 @@ async fn add(call: &RequestContext, only: Option<&str>, list: &str, item: &Value
         _ => {
             let (host, name) = (call.host(host()?)?, name()?);
             match list {
-                _ if name.starts_with("amq.") => Ok(ApiResponse::NoContent),
                 "queues" if host.inspect_queue(name).is_err() => {
                     // RabbitMQ exports the field `type`, but imports only `x-queue-type`.
                     let item = merged(item.clone(), json!({ "type": null }));
@@ -243,7 +296,8 @@ async fn add_user(call: &RequestContext, name: &str, mut user: Value) -> Result 
     Ok(response)
 }
 
-fn with_item_context(list: &str, item: &Value, ApiError { status, reason }: ApiError) -> ApiError {
+fn with_item_context(list: &str, item: &Value, error: ApiError) -> ApiError {
+    let ApiError { status, reason, .. } = error;
     let name = ["name", "user", "source"].into_iter().find_map(|field| item[field].as_str());
     let status = if status == StatusCode::NOT_FOUND { StatusCode::BAD_REQUEST } else { status };
     ApiError::new(status, format!("{list}, '{}': {reason}", name.unwrap_or_default()))

@@ -66,12 +66,13 @@ async fn shovels_and_federation_can_be_skipped_and_are_listed() {
         "policies": [
             policy("both", json!({ "federation-upstream": "u", "max-length": 5 })),
             policy("only", json!({ "federation-upstream-set": "all" })),
+            policy("like", json!({ "federation-upstream-pattern": "^west-" })),
         ],
         "queues": [{ "vhost": "/", "name": "jobs", "durable": true }],
     });
     let (status, response) = node.call(ROOT, "POST definitions?skip_links=true", body).await;
     let names = response["skipped"].as_array().unwrap().iter().map(|it| it["name"].clone());
-    assert_eq!((status, Value::from_iter(names)), (200, json!(["s", "both", "only"])));
+    assert_eq!((status, Value::from_iter(names)), (200, json!(["s", "both", "only", "like"])));
     assert!(!response.to_string().contains("password"), "{response}");
     assert_eq!(node.setting("jobs", "length_max").await, "5");
 }
@@ -225,4 +226,43 @@ async fn an_import_leaves_a_disabled_user_disabled() {
         assert_eq!(new.call(ROOT, "POST definitions", exported).await.0, 204);
         assert!(new.session().list_users("", 1).unwrap().0[0].disabled);
     }
+}
+
+#[tokio::test]
+async fn every_omission_is_listed() {
+    let node = node().await;
+    let named = |name: &str| json!({ "vhost": "/", "name": name, "durable": true });
+    let binding = |from: &str, to: &str| {
+        json!({
+            "vhost": "/", "source": from, "destination": to, "destination_type": "queue",
+            "routing_key": to,
+        })
+    };
+    let body = json!({
+        "users": [{ "name": "app", "password": "pear", "limits": { "max-connections": 5 } }],
+        "queues": [named("audit"), named("amq.gen-1")],
+        "exchanges": [named("amq.topic"), named("amq.rabbitmq.log")],
+        "bindings": [
+            binding("", "audit"),
+            binding("amq.topic", "audit"),
+            binding("amq.rabbitmq.event", "audit"),
+            binding("amq.rabbitmq.trace", "audit"),
+            binding("amq.fanout", "amq.gen-1"),
+        ],
+    });
+    let (status, response) = node.call(ROOT, "POST definitions", body).await;
+    assert_eq!(status, 200, "{response}");
+    let skipped = response["skipped"].as_array().unwrap().iter();
+    let expected = json!([
+        ["users", "app"],
+        ["queues", "amq.gen-1"],
+        ["exchanges", "amq.rabbitmq.log"],
+        ["bindings", "amq.rabbitmq.event"],
+        ["bindings", "amq.rabbitmq.trace"],
+        ["bindings", "amq.fanout"],
+    ]);
+    assert_eq!(Value::from_iter(skipped.map(|it| json!([it["list"], it["name"]]))), expected);
+    let (_, exported) = node.call(ROOT, "GET definitions/%2F", "").await;
+    assert_eq!(exported["bindings"].as_array().unwrap().len(), 1, "{exported}");
+    assert_eq!(node.call(ROOT, "GET users/app", "").await.0, 200);
 }
