@@ -194,7 +194,9 @@ impl<'a> Listing<'a> {
         let size = self.window.len();
         let (page, pages) = (self.window.end / size, self.filtered.div_ceil(size));
         if page > pages.max(1) {
-            return Err(ApiError::bad_request("page_out_of_range"));
+            let reason = format!("page {page} is out of range: the last one is {}", pages.max(1));
+            let name = Some("page_out_of_range");
+            return Err(ApiError { name, ..ApiError::bad_request(reason) });
         }
         let counts = json!({
             "total_count": self.total, "filtered_count": self.filtered, "item_count": self.written,
@@ -354,7 +356,10 @@ mod tests {
     #[tokio::test]
     async fn invalid_pages_are_rejected() {
         for query in ["page=0", "page=2", "page=1&page_size=0", "page=x", "name=(&use_regex=true"] {
-            assert_eq!(run_query(query).await.unwrap_err().status, 400, "{query}");
+            let error = run_query(query).await.unwrap_err();
+            assert_eq!(error.status, 400, "{query}");
+            let name = if query == "page=2" { "page_out_of_range" } else { "bad_request" };
+            assert_eq!(error.json()["error"], name, "{query}");
         }
     }
 }

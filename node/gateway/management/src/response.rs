@@ -34,11 +34,13 @@ impl ApiResponse {
 pub(crate) struct ApiError {
     pub(crate) status: StatusCode,
     pub(crate) reason: String,
+    /// The response's field `error`, unless it follows from the status.
+    pub(crate) name: Option<&'static str>,
 }
 
 impl ApiError {
     pub(crate) fn new(status: StatusCode, reason: impl Display) -> Self {
-        Self { status, reason: reason.to_string() }
+        Self { status, reason: reason.to_string(), name: None }
     }
 
     pub(crate) fn bad_request(reason: impl Display) -> Self {
@@ -64,7 +66,7 @@ impl ApiError {
             StatusCode::INTERNAL_SERVER_ERROR => "internal_server_error",
             _ => "bad_request",
         };
-        json!({ "error": error, "reason": self.reason })
+        json!({ "error": self.name.unwrap_or(error), "reason": self.reason })
     }
 }
 
