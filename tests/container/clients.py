@@ -48,7 +48,7 @@ def grpc(address: str) -> None:
         client.create_topic(NAME, partitions=3)
         with client.producer() as producer:
             producer.send(NAME, BODY).result()
-        with client.consumer(f"{NAME}-grpc", NAME) as consumer:
+        with client.consumer(f"{NAME}-grpc", NAME, explicit_commit=True) as consumer:
             assert next(iter(consumer)).value == BODY
     # The client would hide a wrong address by falling back to the one that it was given.
     with insecure_channel(address) as channel:

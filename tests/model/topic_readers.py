@@ -114,7 +114,7 @@ def follow_subscription(world: World, model: Topic) -> Iterator[Seen]:
 
 def follow_group(world: World, model: Topic) -> Iterator[Seen]:
     group = f"{model.name}-{time.monotonic_ns()}"
-    with world.clients.native.consumer(group, model.name) as consumer:
+    with world.clients.native.consumer(group, model.name, explicit_commit=True) as consumer:
         while records := consumer.poll(world.patience_s):
             yield from map(from_native, records)
 

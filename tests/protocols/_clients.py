@@ -125,7 +125,7 @@ class GrpcTopic(Client):
             producer.send(name, message.body, headers=message.all_headers())
 
     def read(self, name: str) -> Message:
-        with native.consumer(name, name) as consumer:
+        with native.consumer(name, name, explicit_commit=True) as consumer:
             record = first(lambda: consumer.poll(1))
         return of_headers(record.value, record.headers)
 

@@ -57,10 +57,16 @@ async def test_polls_advance_and_only_a_commit_counts(aio, either, name, offset,
     assert offset() == 4 and "will repeat uncommitted records" in caplog.text
 
 
-@pytest.mark.parametrize("is_explicit", [True, False])
+def test_a_consumer_that_would_never_commit_is_refused(either, name):
+    for source in {"topics": name}, {"assign": [(name, 0)]}:
+        with pytest.raises(kontiki.InvalidError, match="pass explicit_commit=True"):
+            either.consumer(name, **source)
+
+
+@pytest.mark.parametrize("mode", [True, False])
 @in_loop
-async def test_a_commit_covers_what_it_names(aio, either, name, offset, is_explicit):
-    async with opened(either, name, explicit_commit=is_explicit) as consumer:
+async def test_a_commit_covers_what_it_names(aio, either, name, offset, mode):
+    async with opened(either, name, explicit_commit=mode, auto_commit=mode) as consumer:
         records = sorted(await done(consumer.poll()), key=lambda it: it.offset)
         for processed, expected in [
             (records[2], 3),

@@ -17,7 +17,9 @@ def test_only_loops_that_retry_forever_outlast_the_timeout(tmp_path, caplog):
         producer, waiting = writer.producer(), {}
         writer.connection.partition_count("t")
         for forever in (False, True):
-            consumer = reader.consumer(f"{forever}", "t", retry_forever=forever)
+            consumer = reader.consumer(
+                f"{forever}", "t", retry_forever=forever, explicit_commit=True
+            )
             wait_until(lambda it=consumer: it.poll(0.1) or it.assignment)
             waiting[forever] = consumer, reader.events().subscribe(retry_forever=forever)
         cluster.kill(0)

@@ -105,7 +105,7 @@ def test_closing_a_client_raises_for_buffered_records(cluster, client, name, mon
 
 def test_a_child_cannot_use_or_close_the_objects_of_its_parent(run):
     code = """
-    producer, consumer = client.producer(), client.consumer(name, name)
+    producer, consumer = client.producer(), client.consumer(name, name, explicit_commit=True)
     subscription = client.events().subscribe(name)
     send(producer)
 
@@ -146,10 +146,12 @@ def test_sigterm_lets_the_work_in_progress_finish(run, client, name):
         in_child(lambda: sys.exit(signal.getsignal(signal.SIGTERM) != signal.SIG_DFL))
         worker.run()
         assert list(events) == [] and signal.getsignal(signal.SIGTERM) == signal.SIG_DFL
-    with client.consumer(name, name) as consumer, kontiki.stop_on_signal(consumer):
+    consumer = client.consumer(name, name, explicit_commit=True)
+    with consumer, kontiki.stop_on_signal(consumer):
         for record in consumer:
             if record.offset == 99:
                 terminate()
+        consumer.commit()
     """
     run(code)
     assert client.describe_processing(f"{name}-q").processed == 1

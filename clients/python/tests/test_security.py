@@ -67,7 +67,7 @@ def test_the_variables_of_the_command_line_apply_to_calls_and_streams(
     with kontiki.Client() as client:
         client.create_topic(name)
         client.unit().produce(name, "a").commit()
-        with client.consumer(name, name) as consumer:
+        with client.consumer(name, name, explicit_commit=True) as consumer:
             assert consumer.poll()[0].value == b"a"
 
 

@@ -150,11 +150,16 @@ def test_threads_share_a_producer_with_a_small_buffer(client, name):
 def test_a_group_resumes_at_the_record_that_failed(client, name):
     client.create_topic(name)
     fill(client, name, range(10))
-    with pytest.raises(ZeroDivisionError), client.consumer(name, name) as consumer:
+    with (
+        pytest.raises(ZeroDivisionError),
+        client.consumer(name, name, explicit_commit=True) as consumer,
+    ):
         for record in consumer:
             1 / (int(record.value) - 4)
-    with client.consumer(name, name) as consumer:
+            consumer.commit(record)
+    with client.consumer(name, name, explicit_commit=True) as consumer:
         assert numbers(read(consumer, 6)) == [4, 5, 6, 7, 8, 9]
+        consumer.commit()
     assert client.committed_offsets(name, name) == {0: 10}
 
 
@@ -192,23 +197,26 @@ def test_a_commit_includes_the_markers_after_the_last_record(client, name, monke
 def test_start_applies_without_an_offset_and_to_a_deleted_one(client, name):
     client.create_topic(name)
     fill(client, name, range(3))
-    with client.consumer(name, name, start="latest") as consumer:
+    with client.consumer(name, name, start="latest", explicit_commit=True) as consumer:
         wait_until(lambda: consumer.poll(0.1) or client.committed_offsets(name, name) == {0: 3})
     fill(client, name, range(3, 8))
     request = log_pb2.DeleteRecordsRequest(targets=[{"topic": name, "before_offset": 6}])
     client.connection.call(
         "Log/DeleteRecords", request, log_pb2.DeleteRecordsResponse, idempotent=True
     )
-    with client.consumer(name, name) as consumer:
+    with client.consumer(name, name, explicit_commit=True) as consumer:
         assert numbers(read(consumer, 2)) == [6, 7]
 
 
 def test_a_consumer_reports_bad_arguments(client, name):
     with pytest.raises(kontiki.NotFoundError):
-        client.consumer(name, name)
+        client.consumer(name, name, explicit_commit=True)
     client.create_topic(name)
     group = "g" * 32_768
-    with client.consumer(group, name) as consumer, pytest.raises(kontiki.InvalidError):
+    with (
+        client.consumer(group, name, explicit_commit=True) as consumer,
+        pytest.raises(kontiki.InvalidError),
+    ):
         consumer.poll()
 
 
@@ -219,12 +227,13 @@ def test_rebalances_neither_repeat_nor_skip_records(client, name):
 
     def step(*consumers):
         for consumer in consumers:
-            seen.extend(consumer.poll(0.05, max_records=3))
+            seen.extend(records := consumer.poll(0.05, max_records=3))
+            consumer.commit(records)
         return [len(consumer.assignment) for consumer in consumers]
 
-    with client.consumer(name, name, session_timeout=6) as first:
+    with client.consumer(name, name, session_timeout=6, explicit_commit=True) as first:
         wait_until(lambda: step(first) == [4] and seen)
-        with client.consumer(name, name, session_timeout=6) as second:
+        with client.consumer(name, name, session_timeout=6, explicit_commit=True) as second:
             wait_until(lambda: step(first, second) == [2, 2])
             step(first, second)
         seen += read(first, 2000 - len(seen))
@@ -257,13 +266,17 @@ def test_each_record_is_stored_and_read_once_while_a_node_fails(cluster, client,
                     killed.wait(60)
                 producer.send(name, str(n), partition=n % 4)
 
-    with ThreadPoolExecutor() as pool, client.consumer(name, name) as consumer:
+    with (
+        ThreadPoolExecutor() as pool,
+        client.consumer(name, name, explicit_commit=True) as consumer,
+    ):
         producing = pool.submit(produce)
         seen += read(consumer, 500)
         getattr(cluster, fault)(cluster.addresses.index(client.connection.node().address))
         killed.set()
         seen += read(consumer, count - len(seen))
         producing.result()
+        consumer.commit()
     for partition in range(4):
         found = numbers(r for r in seen if r.partition == partition)
         assert found == list(range(partition, count, 4))

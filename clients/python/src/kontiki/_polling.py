@@ -14,7 +14,6 @@ from kontiki._connection import BaseConnection, logger
 from kontiki._fetcher import Fetcher, Start, Target
 from kontiki._membership import FixedAssignment, Membership, Partition, Stored
 from kontiki._process import Owner
-from kontiki._progress import Progress
 from kontiki._runtime import Work
 from kontiki.conversion import Conversion, metadata_of
 from kontiki.errors import ClosedError, ConflictError, DeniedError, InvalidError, KontikiError
@@ -56,13 +55,17 @@ class ConsumerOptions:
             raise InvalidError(f"assign is {self.assign!r:.60}, expected [(topic, partition), ...]")
         if self.session_timeout <= 0:
             raise InvalidError("a consumer needs a session_timeout above 0")
+        if self.auto_commit and not self.explicit_commit:
+            raise InvalidError(
+                f"the consumer of group {self.group!r:.60} cannot know which records are "
+                "processed: pass explicit_commit=True, and call commit(record) after the work"
+            )
 
 
 class BaseConsumer(ABC):
     """A subclass serializes the polls, and separately the commits."""
 
     _membership: Membership | FixedAssignment
-    _inference: type[Progress]
 
     def __init__(self, connection: BaseConnection, options: ConsumerOptions) -> None:
         self._connection = connection
@@ -71,7 +74,6 @@ class BaseConsumer(ABC):
         topics = {*options.topics, *(topic for topic, _ in options.assign)}
         metadata = metadata_of(options.convert)
         self._fetcher = Fetcher(connection, options.group, topics, options.start, metadata)
-        self._progress = (Progress if options.explicit_commit else self._inference)(self._fetcher)
         self._stopped = threading.Event()
         self._is_open = self._is_closed = self._is_in_callback = False
         self._version = self._incarnation = 0
@@ -120,7 +122,6 @@ class BaseConsumer(ABC):
 
     def stop(self) -> None:
         """Ends the iteration and any waiting poll. Safe in another thread or a signal handler."""
-        self._progress.on_stop()
         self._stopped.set()
 
     @abstractmethod
@@ -161,7 +162,7 @@ class BaseConsumer(ABC):
             )
         self._is_open = True
 
-    def _poll_buffer(self, max_records: int, caller: object = None) -> list[Record]:
+    def _poll_buffer(self, max_records: int) -> list[Record]:
         """Starts a poll. If it returns no records, `_poll_nodes` must continue it."""
         if self._is_closed:
             raise ClosedError("the consumer is closed")
@@ -169,8 +170,6 @@ class BaseConsumer(ABC):
             raise InvalidError(f"max_records is {max_records}, expected at least 1")
         if self._is_in_callback:
             raise InvalidError("a rebalance callback runs within a poll, and cannot poll itself")
-        with self._fetcher.lock:
-            self._progress.on_poll(caller)
         is_due = self._fetcher.has_requests or self._is_commit_due()
         return (
             self._take(max_records) if not is_due and self._membership.is_at(self._version) else []
@@ -197,11 +196,11 @@ class BaseConsumer(ABC):
         taken = list(islice(buffer, min(max_records, len(buffer))))
         # In this order, Ctrl-C at any point leaves each record buffered or returned.
         with self._fetcher.lock:
-            result = self._progress.hand_out(taken)
-            for record, _ in taken:
+            for record, next_offset in taken:
+                self._fetcher.processed[record.topic, record.partition] = next_offset
                 self._fetcher.returned[record.topic, record.partition] = record.offset
                 buffer.popleft()
-        return result
+        return [record for record, _ in taken]
 
     async def _fill(self, deadline: float) -> None:
         await self._maintain()
@@ -227,11 +226,8 @@ class BaseConsumer(ABC):
         fetcher, may_rewind = self._fetcher, isinstance(processed, Mapping)
         named = None if processed is None else _offsets_of(processed)
         with fetcher.lock:
-            if named is None:
-                self._progress.on_commit()
-            else:
+            if named is not None:
                 self._check_assigned(named)
-                self._progress.on_commit_of(named, may_rewind)
             targets = fetcher.targets() if named is None else named
             needed = list(fetcher.changes(fetcher.processed) if named is None else named)
             incarnation = self._incarnation
@@ -272,12 +268,9 @@ class BaseConsumer(ABC):
             if not self._options.auto_commit:
                 return
             await fetcher.apply_requests()
-            if self._options.explicit_commit:
-                # Otherwise the next owner would start at a later "latest".
-                fetcher.observe(stored := await self._membership.stored(fetcher.starts))
-                await self._store(fetcher.advances(fetcher.starts), expected=stored)
-            else:
-                await self._store(fetcher.changes(fetcher.processed), expected={})
+            # Otherwise the next owner would start at a later "latest".
+            fetcher.observe(stored := await self._membership.stored(fetcher.starts))
+            await self._store(fetcher.advances(fetcher.starts), expected=stored)
 
         try:
             # Even without `auto_commit`, so that a rebalance waits for the commits in progress.
@@ -331,7 +324,6 @@ class BaseConsumer(ABC):
         if self._is_open:
             self._is_open = False
             try:
-                self._progress.on_close()
                 await self._revoke(self._membership.assignment()[0], ())
             finally:
                 self._is_closed = True

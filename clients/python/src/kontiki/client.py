@@ -119,15 +119,15 @@ class _BaseClient(Generic[N, P, C, W, R]):
         on_lost: Callable[[C, list[tuple[str, int]]], object] | None = None,
         retry_forever: bool = False,
     ) -> C:
-        """Joins a consumer group.
+        """Joins a consumer group. Pass `explicit_commit=True` or `auto_commit=False`.
+
+        With either, records count as processed only through `commit`.
 
         Args:
             start: Position in a partition without a committed offset, or whose offset is no
                 longer in the log.
-            explicit_commit: Records count as processed only through `commit`. Recommended: the
-                default infers that from polls, loops and exceptions, and can be wrong.
-            auto_commit: Commit every second, before a rebalance and on close. With
-                `explicit_commit`, that only stores the position of `start="latest"`.
+            explicit_commit: Confirms that the program calls `commit`.
+            auto_commit: Store the position of `start="latest"` without a call of `commit`.
             session_timeout: Seconds without contact after which the member loses its partitions.
             rebalance_timeout: Seconds that a rebalance waits for the application to poll again.
             convert: The version or format in which to return the values.

@@ -10,7 +10,6 @@ from kontiki import _callbacks
 from kontiki._blocking import run
 from kontiki._connection import AsyncConnection, BaseConnection
 from kontiki._fetcher import Start as Start
-from kontiki._inference import TaskInference, ThreadInference
 from kontiki._polling import BaseConsumer, ConsumerOptions, Processed
 from kontiki._runtime import TaskLock, Work, close_after
 from kontiki.errors import ClosedError
@@ -22,14 +21,9 @@ _CALLBACK = "a rebalance callback"
 class Consumer(BaseConsumer):
     """Reads the partitions that its group assigns to it. Create it with `Client.consumer`.
 
-    Delivery is at least once. With `explicit_commit`, each poll returns the next records, and the
-    group resumes after those that `commit` has covered.
-
-    Without it, a record also counts as processed when any thread asks for more records, or leaves
-    the `with` block without an exception.
+    Delivery is at least once. Each poll returns the next records, and the group resumes after those
+    that `commit` has covered.
     """
-
-    _inference = ThreadInference
 
     def __init__(self, connection: BaseConnection, options: ConsumerOptions) -> None:
         super().__init__(connection, options)
@@ -40,18 +34,10 @@ class Consumer(BaseConsumer):
         run(self._open())
 
     def __enter__(self) -> "Consumer":
-        self._progress.on_enter()
         return self
 
-    def __exit__(self, exception: object, *_: object) -> None:
-        if self._owner.is_current:
-            self.stop()
-            with self._lock:
-                with self._fetcher.lock:
-                    self._progress.on_exit(exception is not None)
-                self.close()
-        else:
-            self._progress.on_exit(True)
+    def __exit__(self, *_: object) -> None:
+        self.close()
 
     def __iter__(self) -> Iterator[Record]:
         """Yields records until `stop` or `close` is called."""
@@ -82,7 +68,7 @@ class Consumer(BaseConsumer):
         run(self._start_commit(processed))
 
     def close(self) -> None:
-        """Makes the last automatic commit, if any, and leaves the group."""
+        """Leaves the group. Records without a commit are read again."""
         if not self._owner.is_current:
             return  # The membership and the offsets are those of the parent process.
         self.stop()
@@ -98,14 +84,9 @@ class Consumer(BaseConsumer):
 
 
 class AsyncConsumer(BaseConsumer):
-    """`Consumer` for asyncio. It joins with `async with`, or else with the first poll.
-
-    Without `explicit_commit`, a record counts as processed when its `async for` continues, or when
-    the task that has read it calls `commit`. The next poll returns all other records again.
-    """
+    """`Consumer` for asyncio. It joins with `async with`, or else with the first poll."""
 
     _connection: AsyncConnection
-    _inference = TaskInference
 
     def __init__(self, connection: BaseConnection, options: ConsumerOptions) -> None:
         super().__init__(connection, options)
@@ -128,25 +109,24 @@ class AsyncConsumer(BaseConsumer):
 
     def poll(self, timeout: float | None = None, *, max_records: int = 500) -> Work[list[Record]]:
         """A coroutine like `Consumer.poll`. A cancelled poll has taken no records."""
-        # Not `async`, because `wait_for` may run the coroutine in another task than the caller's.
-        return self._read(self._progress.on_call(), timeout, max_records)
+        return self._read(timeout, max_records)
 
     def commit(self, processed: Processed | None = None) -> Work[None]:
         """A coroutine like `Consumer.commit`. Any task may call it, also during a poll."""
         return self._start_commit(processed)
 
     async def close(self) -> None:
-        """Makes the last automatic commit, if any, and leaves the group."""
+        """Leaves the group. Records without a commit are read again."""
         if self._owner.is_current:
             self.stop()
             await self._lock.run(self._close)
 
-    async def _read(self, caller: object, timeout: float | None, max_records: int) -> list[Record]:
+    async def _read(self, timeout: float | None, max_records: int) -> list[Record]:
         async def read() -> list[Record]:
             self._check_usable()
             await self._open()
             remaining = deadline - time.monotonic()
-            buffered = self._poll_buffer(max_records, caller)
+            buffered = self._poll_buffer(max_records)
             return buffered or await self._poll_nodes(remaining, max_records)
 
         self._connection.check_loop()
@@ -168,21 +148,16 @@ class _Iteration(AsyncIterator[Record]):
 
     def __init__(self, consumer: AsyncConsumer) -> None:
         self._consumer = consumer
-        self._last: list[Record] | None = None
 
-    def __anext__(self) -> Work[Record]:
-        self._consumer._progress.on_continue(self._last)
-        return self._next(self._consumer._progress.on_call())
-
-    async def _next(self, caller: object) -> Record:
+    async def __anext__(self) -> Record:
         consumer = self._consumer
         while not consumer.stopped:
             try:
-                self._last = await consumer._read(caller, None, 1)
+                records = await consumer.poll(max_records=1)
             except ClosedError:
                 if consumer._is_closed:
                     break
                 raise
-            if self._last:
-                return self._last[0]
+            if records:
+                return records[0]
         raise StopAsyncIteration
