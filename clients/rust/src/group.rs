@@ -60,8 +60,8 @@ type StartOffsets = Vec<(PartitionKey, Result<u64, Error>)>;
 /// A member of a consumer group, created by [`Client::join_group`].
 ///
 /// Each record is delivered to one member of the group. After a failure, the records since the last
-/// commit are delivered again. Dropping the consumer leaves the group without committing the
-/// records returned last; use [`close`](Self::close) to commit them.
+/// commit are delivered again. Neither dropping nor closing the consumer commits the records
+/// returned last; call [`commit`](Self::commit) once they are processed.
 #[derive(Debug)]
 pub struct GroupConsumer {
     client: Client,
@@ -301,13 +301,13 @@ impl GroupConsumer {
     }
 
     /// Leaves the group, so that its partitions are reassigned immediately. First commits the
-    /// offsets of all returned records, unless [`GroupOptions::commit_ms`] is 0.
+    /// records that [`next`](Self::next) has marked, unless [`GroupOptions::commit_ms`] is 0. The
+    /// records returned last may be unprocessed, so only [`commit`](Self::commit) covers them.
     ///
     /// # Errors
     /// Same as [`commit`](Self::commit). After an error, the uncommitted records are delivered
     /// again.
     pub async fn close(mut self) -> Result<(), Error> {
-        self.mark_processed();
         let result = match self.options.commit_ms {
             0 => Ok(()),
             _ => self.flush(BTreeMap::new()).await,

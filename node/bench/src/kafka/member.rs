@@ -136,6 +136,7 @@ async fn run_grpc_member(client: Client, state: Arc<MemberState>) -> anyhow::Res
             state.must_commit.store(consumer.commit_offsets(offsets).await.is_err(), Relaxed);
         }
     }
+    consumer.commit().await?;
     Ok(consumer.close().await?)
 }
 

@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use kontiki_client::{
-    Client, GroupConsumer, GroupOptions, NewRecord, Options, ProducerOptions, v1,
+    Client, Fetched, GroupConsumer, GroupOptions, NewRecord, Options, ProducerOptions, v1,
 };
 use kontiki_it::{Cluster, process, wait};
 use tokio_stream::StreamExt as _;
@@ -287,4 +287,23 @@ async fn command_line_describes_and_resets_groups() {
     assert!(text.lines().any(|line| line.starts_with(GROUP)), "{text}{error}");
     assert_eq!(run(&["group", "delete", GROUP]).0, Some(0));
     assert_eq!(run(&["group", "delete", GROUP]).0, Some(3), "not found");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn closing_commits_all_but_the_records_returned_last() {
+    let cluster = Cluster::start_stable("groups-close").await;
+    cluster.create_topic(TOPIC, PARTITIONS).await;
+    let client = client(&cluster, 0);
+    write(client.clone(), 0..2).await;
+    let mut consumer = client.join_group(GroupOptions::new(GROUP, &[TOPIC])).await.unwrap();
+    let (first, last) = (next(&mut consumer).await, next(&mut consumer).await);
+    consumer.close().await.unwrap();
+    let committed = offsets(&client).await;
+    let offset = |fetched: &Fetched| committed[&(TOPIC.to_owned(), fetched.partition)];
+    assert_eq!((offset(&first), offset(&last)), (1, 0));
+}
+
+async fn next(consumer: &mut GroupConsumer) -> Fetched {
+    let read = tokio::time::timeout(wait::TIMEOUT, consumer.next()).await;
+    read.expect("the record arrives in time").expect("the consumer is still a member")
 }

@@ -32,6 +32,10 @@ pub(super) async fn run(
     };
     let mut consumer = client.join_group(options).await?;
     let result = consume_records(&mut consumer, args, ends.as_ref(), sink).await;
+    // After an error, the records returned last may not have been printed.
+    if result.is_ok() {
+        consumer.commit().await?;
+    }
     let left = consumer.close().await;
     result?;
     Ok(left?)
