@@ -147,7 +147,7 @@ async fn an_isolated_node_permits_only_describing_the_cluster() {
     ann.may(Right::Write, ResourceKind::Queue, "q").expect("ann is an administrator");
 
     cluster.cut(number);
-    leader.session.delete_user("ann".to_owned()).await.unwrap();
+    leader.session.delete_user("CN=ann".to_owned()).await.unwrap();
     let error =
         ann.may(Right::Write, ResourceKind::Queue, "q").expect_err("the catalog may be stale");
     assert_eq!(error.kind, Kind::Unavailable);

@@ -14,11 +14,10 @@ use kontiki_state::catalog::{AlterUser, Command, CreateUser, FeatureLevel, Origi
 
 use crate::authenticator::random;
 use crate::options::BYTES_PER_S_MIN;
+use crate::password::PASSWORD_BYTES_MIN;
 use crate::roles::is_certificate_user;
 use crate::{Authenticator, acls, password, rules};
 
-/// Minimum password length, in bytes.
-pub const PASSWORD_BYTES_MIN: usize = 8;
 /// Maximum password length, in bytes.
 const PASSWORD_BYTES_MAX: usize = 1_024;
 /// Maximum number of rules whose deletions are in flight together.

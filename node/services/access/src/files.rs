@@ -10,8 +10,8 @@ use std::path::PathBuf;
 use jsonwebtoken::jwk::Jwk;
 use kontiki_state::catalog::access::Password;
 
-use crate::admin::PASSWORD_BYTES_MIN;
 use crate::keys::parse_keys;
+use crate::password::PASSWORD_BYTES_MIN;
 use crate::{Options, password};
 
 /// The parsed contents of the files.

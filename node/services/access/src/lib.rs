@@ -66,7 +66,7 @@ pub use kontiki_state::catalog::client_quota::{
 pub use kontiki_state::catalog::kafka::Acl;
 
 pub use self::acls::format_acl;
-pub use self::admin::{NewUser, PASSWORD_BYTES_MIN, UserChange};
+pub use self::admin::{NewUser, UserChange};
 pub use self::audit::{AUDIT_TARGET, AuditEvent};
 pub use self::authenticator::{AuthenticatedClient, Authenticator, Credentials};
 pub use self::client::{Client, Principal};
@@ -77,7 +77,7 @@ pub use self::grants::{may_have_role, readable_subjects, readable_topics};
 pub use self::inheritance::check_feed_owner;
 pub use self::kafka_admin::{ANONYMOUS, SaltedPassword, ScramChange, ScramUser};
 pub use self::options::{Audiences, IssuerOptions, Options};
-pub use self::password::{is_rabbitmq_hash_of, parse_imported, rabbitmq_hash};
+pub use self::password::{PASSWORD_BYTES_MIN, is_rabbitmq_hash_of, parse_imported, rabbitmq_hash};
 pub use self::pattern::Pattern;
 pub use self::permissions::Permission;
 pub use self::rate_limit::RateLimit;

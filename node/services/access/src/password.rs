@@ -10,6 +10,8 @@ use md5::{Digest as _, Md5};
 use ring::{digest, hmac, pbkdf2};
 use subtle::ConstantTimeEq as _;
 
+/// Minimum password length, in bytes.
+pub const PASSWORD_BYTES_MIN: usize = 8;
 /// Length of a salt, in bytes.
 pub(crate) const SALT_BYTES: usize = 16;
 
