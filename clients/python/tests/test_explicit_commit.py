@@ -237,14 +237,12 @@ async def test_only_a_commit_leaves_an_offset_beyond_the_log(
     client.create_topic(name)
     move(client, name, 20)
     async with open_consumer(either, name, start="latest") as consumer:
-        while not consumer._fetcher.processed:
-            await done(consumer.poll(0.1))
+        assert (await done(consumer.poll(max_records=1)))[0].offset == 0
         consumer._commit_at = 0
-        client.unit().produce(name, "later").commit()
-        records = await done(consumer.poll())
+        records = await done(consumer.poll(max_records=1))
         assert offset() == 20
         await done(consumer.commit(records))
-        assert offset() == 11
+        assert offset() == 2
 
 
 @pytest.mark.parametrize("is_explicit", [True, False])

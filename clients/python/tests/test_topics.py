@@ -6,7 +6,7 @@ from cluster import wait_until
 
 import kontiki
 from kontiki._batching import _Batch
-from kontiki.v1 import log_pb2
+from kontiki.v1 import log_pb2, topics_pb2
 
 
 def read(consumer, count):
@@ -194,7 +194,7 @@ def test_a_commit_includes_the_markers_after_the_last_record(client, name, monke
             assert client.committed_offsets(name, name) == {0: expected}
 
 
-def test_start_applies_without_an_offset_and_to_a_deleted_one(client, name):
+def test_start_applies_without_an_offset_but_not_to_a_deleted_one(client, name):
     client.create_topic(name)
     fill(client, name, range(3))
     with client.consumer(name, name, start="latest", explicit_commit=True) as consumer:
@@ -204,8 +204,48 @@ def test_start_applies_without_an_offset_and_to_a_deleted_one(client, name):
     client.connection.call(
         "Log/DeleteRecords", request, log_pb2.DeleteRecordsResponse, idempotent=True
     )
-    with client.consumer(name, name, explicit_commit=True) as consumer:
+    with client.consumer(name, name, start="latest", explicit_commit=True) as consumer:
         assert numbers(read(consumer, 2)) == [6, 7]
+
+
+@pytest.mark.parametrize("mode", [{"explicit_commit": True}, {"auto_commit": False}])
+@pytest.mark.parametrize("restarts", [False, True])
+def test_an_added_partition_is_read_from_its_beginning(client, name, mode, restarts):
+    client.create_topic(name, partitions=2)
+    fill(client, name, range(2), 2)
+    with client.consumer(name, name, start="latest", **mode) as first:
+        wait_until(lambda: first.poll(0.1) or first.assignment)
+        fill(client, name, [2])
+        first.commit(records := read(first, 1))
+        assert numbers(records) == [2]
+        assert client.committed_offsets(name, name) == {0: 2, 1: 1}
+        if restarts:
+            first.close()
+        request = topics_pb2.AddPartitionsRequest(topic=name, partitions=3)
+        client.connection.call(
+            "Topics/AddPartitions", request, topics_pb2.AddPartitionsResponse, idempotent=True
+        )
+        client.connection.forget_topic(name)
+        fill(client, name, [5], 3)
+        with client.consumer(name, name, start="latest", **mode) if restarts else first as consumer:
+            assert numbers(read(consumer, 1)) == [5]
+
+
+def test_members_that_start_together_skip_the_same_records(client, name):
+    def join():
+        return client.consumer(name, name, start="latest", explicit_commit=True)
+
+    client.create_topic(name, partitions=4)
+    fill(client, name, range(4), 4)
+    with join() as first:
+        wait_until(first._membership.version)
+        with join() as second:
+            wait_until(lambda: len(first._membership.assignment()[1]) == 2)
+            assert first.poll(0) == []
+            assert client.committed_offsets(name, name) == dict.fromkeys(range(4), 1)
+            wait_until(lambda: second.poll(0.1) or second.assignment)
+            fill(client, name, range(4, 8), 4)
+            assert sorted(numbers(read(first, 2) + read(second, 2))) == [4, 5, 6, 7]
 
 
 def test_a_consumer_reports_bad_arguments(client, name):

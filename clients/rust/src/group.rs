@@ -4,6 +4,7 @@
 //! | module | purpose |
 //! |---|---|
 //! | `partitions` | assigns, fetches and revokes the member's partitions |
+//! | `start` | decides where a group starts |
 //! | `member` | the membership task: heartbeats, commits and reconnects |
 //! | `commits` | batches and retries offset commits |
 //! | `shared` | state shared by the application and the membership task |
@@ -15,6 +16,7 @@ mod member;
 mod options;
 mod partitions;
 mod shared;
+pub(crate) mod start;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,7 +35,7 @@ use self::member::Member;
 use self::partitions::{AssignedPartition, join_lookup};
 use self::shared::{CommitOffset, MemberAssignment, Shared};
 use crate::consumer::{PartitionKey, offsets};
-use crate::{Client, Consumer, ConsumerOptions, Error, Fetched, Position, codes};
+use crate::{Client, Consumer, ConsumerOptions, Error, Fetched, OutOfRange, Position, codes};
 
 /// An event returned by [`GroupConsumer::next_event`].
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -75,6 +77,8 @@ pub struct GroupConsumer {
     incarnation: u64,
     applied_version: u64,
     partitions: BTreeMap<PartitionKey, AssignedPartition>,
+    /// The ends at the group's first start, until this member gets its first partitions.
+    first_starts: BTreeMap<PartitionKey, u64>,
     /// Partitions to start fetching once their start offset is known.
     to_open: Vec<PartitionKey>,
     to_look_up: Vec<PartitionKey>,
@@ -99,7 +103,17 @@ impl Client {
     /// node can serve the request within `retry_timeout_ms`.
     pub async fn join_group(&self, options: GroupOptions) -> Result<GroupConsumer, Error> {
         options.validate()?;
-        let on_out_of_range = options.begin.into();
+        // Boxed to keep the futures of all callers small.
+        let is_at_end = Box::pin(start::is_at_end(self, &options)).await?;
+        let mut joined = self.join_as_member(options).await?;
+        if is_at_end {
+            Box::pin(joined.start_at_ends()).await?;
+        }
+        Ok(joined)
+    }
+
+    async fn join_as_member(&self, options: GroupOptions) -> Result<GroupConsumer, Error> {
+        let on_out_of_range = OutOfRange::Earliest;
         let consumer = ConsumerOptions { on_out_of_range, ..options.consumer.clone() };
         let shared = Shared::new();
         let (sender, assignments) = watch::channel(MemberAssignment::default());
@@ -118,6 +132,7 @@ impl Client {
             incarnation: 0,
             applied_version: 0,
             partitions: BTreeMap::new(),
+            first_starts: BTreeMap::new(),
             to_open: Vec::new(),
             to_look_up: Vec::new(),
             lookup: None,

@@ -39,13 +39,11 @@ class Fetcher:
         connection: BaseConnection,
         group: str,
         topics: Collection[str],
-        start: Start,
         metadata: Metadata,
     ) -> None:
         self._connection = connection
         self.group = group
         self._topics = topics
-        self._start = start
         self._metadata = metadata
         # The next offset to fetch in each partition; None until it is looked up.
         self._positions: dict[Partition, int | None] = {}
@@ -62,6 +60,8 @@ class Fetcher:
         self._rewinds: dict[Partition, int] = {}
         # The offset of the last record that the application has got.
         self.returned: dict[Partition, int] = {}
+        # The ends at the group's first start with "latest". Other partitions start at "earliest".
+        self.first_starts: dict[Partition, int] = {}
         # The offsets that `start="latest"` has meant, until their partitions have a commit.
         self.starts: dict[Partition, int] = {}
         self.has_new_starts = False
@@ -69,6 +69,9 @@ class Fetcher:
         self.paused: frozenset[Partition] = frozenset()
         self._seeks: dict[Partition, Target] = {}
         self.has_requests = False
+
+    async def start_at_ends(self, keys: Iterable[Partition]) -> None:
+        self.first_starts = await self._look_up(dict.fromkeys(keys, "latest"))
 
     def seek(self, key: Partition, target: Target) -> None:
         if isinstance(target, datetime):
@@ -183,6 +186,8 @@ class Fetcher:
             self.report_uncommitted(removed)
             self._discard(removed)
             self._forget(removed)
+            for key in removed.intersection(self._latest):
+                self.first_starts.pop(key, None)  # The topic may be created again.
             self.assigned = frozenset(offsets)
             self.paused &= self.assigned
             self._positions = {key: self._positions.get(key, offsets[key]) for key in offsets}
@@ -201,13 +206,14 @@ class Fetcher:
         keys = [key for key in self._positions if key not in self.paused][:_PARTITIONS_PER_REQUEST]
         if not keys:
             return False
-        starts = await self._look_up({k: self._start for k in keys if self._positions[k] is None})
+        unknown = [key for key in keys if self._positions[key] is None]
+        starts = await self._look_up({k: self.first_starts.get(k, "earliest") for k in unknown})
         with self.lock:
             self._move(starts)
             for key, at in starts.items():
                 if at < self._latest.get(key, 0):
                     self._rewinds[key] = at  # The group's offset is beyond the log.
-                elif self._start == "latest":
+                elif key in self.first_starts:
                     self.starts[key], self.has_new_starts = at, True
         request = pb.FetchRequest(max_wait_ms=int(wait * 1000))
         for topic, number in keys:
@@ -261,7 +267,8 @@ class Fetcher:
                 self.processed[key] = part.next_offset  # Only markers or aborted records.
             self._positions[key] = part.next_offset
         elif isinstance(error := from_proto(part.error), OffsetOutOfRangeError):
-            logger.warning("continuing at the %s offset of %r: %s", self._start, key, error)
+            logger.warning("continuing at the earliest offset of %r: %s", key, error)
+            self.first_starts.pop(key, None)
             self._positions[key] = None
 
     async def _look_up(self, targets: Mapping[Partition, Target]) -> dict[Partition, int]:

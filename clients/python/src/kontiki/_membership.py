@@ -10,6 +10,7 @@ from kontiki._stream import Stream
 from kontiki.errors import (
     ConflictError,
     KontikiError,
+    NotFoundError,
     UnknownOutcomeError,
     from_proto,
 )
@@ -17,6 +18,7 @@ from kontiki.messages import to_ms
 from kontiki.transactions import AsyncTransactionCalls
 from kontiki.unit import AsyncUnit
 from kontiki.v1 import groups_pb2 as pb
+from kontiki.v1 import transactions_pb2
 
 Partition = tuple[str, int]
 # The offsets of a group; None in a partition without a commit.
@@ -28,6 +30,7 @@ _REJOIN_CODES = (
     _codes.GROUP_EPOCH_FENCED,
 )
 _LEAVE_SECONDS = 5.0
+_OFFSETS_PER_COMMIT = 10_000
 
 
 class Membership:
@@ -105,6 +108,13 @@ class Membership:
                 del self._owned[key]
             if revoked:
                 self._stream.send(pb.JoinGroupRequest(released=_encode(revoked)))
+
+    async def commit_starts(self, incarnation: int, starts: Mapping[Partition, int]) -> None:
+        """Commits in those partitions that came without an offset, even if they are revoked."""
+        with self._changed:
+            missing = [(key, at) for key, at in starts.items() if self._owned.get(key, 0) is None]
+        for first in range(0, len(missing), _OFFSETS_PER_COMMIT):
+            await self.commit(incarnation, dict(missing[first : first + _OFFSETS_PER_COMMIT]), {})
 
     async def stored(self, keys: Iterable[Partition]) -> Stored:
         """Reads the offsets that other clients can change, which a member's are not."""
@@ -265,6 +275,9 @@ class FixedAssignment:
     def release(self, in_use: Iterable[Partition]) -> None:
         pass
 
+    async def commit_starts(self, incarnation: int, starts: Mapping[Partition, int]) -> None:
+        pass
+
     async def stored(self, keys: Iterable[Partition]) -> Stored:
         numbers: dict[str, set[int]] = {}
         for topic, number in keys:
@@ -290,6 +303,39 @@ class FixedAssignment:
 
     async def leave(self) -> None:
         pass
+
+
+async def has_offsets(connection: BaseConnection, group: str, topics: Sequence[str]) -> bool:
+    """Whether a group has committed in any partition. It probably reads `topics`."""
+    if topics:
+        # This decides most restarts. Unlike a description, it waits for no partition's leader.
+        first = _encode([(topics[0], 0)])
+        response = await connection.call_async(
+            "Transactions/FetchOffsets",
+            transactions_pb2.FetchStableOffsetsRequest(group=group, partitions=first),
+            transactions_pb2.FetchStableOffsetsResponse,
+            idempotent=True,
+        )
+        if response.positions[0].HasField("offset"):
+            return True
+    return any(it.committed_ms for it in await describe_partitions(connection, group))
+
+
+async def describe_partitions(connection: BaseConnection, group: str) -> list[pb.GroupLag]:
+    """Returns the partitions in which a group has offsets, or to which its members subscribe."""
+    request = pb.DescribeGroupRequest(group=group)
+    found: list[pb.GroupLag] = []
+    while True:
+        try:
+            page = await connection.call_async(
+                "Groups/DescribeGroup", request, pb.DescribeGroupResponse, idempotent=True
+            )
+        except NotFoundError:
+            return found
+        found += page.offsets
+        if not (page.more and page.offsets):
+            return found
+        request.after.topic, request.after.partition = found[-1].topic, found[-1].partition
 
 
 def _encode(partitions: Iterable[Partition]) -> list[pb.TopicPartition]:

@@ -12,7 +12,14 @@ from typing import Any
 from kontiki import _codes
 from kontiki._connection import BaseConnection, logger
 from kontiki._fetcher import Fetcher, Start, Target
-from kontiki._membership import FixedAssignment, Membership, Partition, Stored
+from kontiki._membership import (
+    FixedAssignment,
+    Membership,
+    Partition,
+    Stored,
+    describe_partitions,
+    has_offsets,
+)
 from kontiki._process import Owner
 from kontiki._runtime import Work
 from kontiki.conversion import Conversion, metadata_of
@@ -73,9 +80,11 @@ class BaseConsumer(ABC):
         self._owner = Owner("consumer")
         topics = {*options.topics, *(topic for topic, _ in options.assign)}
         metadata = metadata_of(options.convert)
-        self._fetcher = Fetcher(connection, options.group, topics, options.start, metadata)
+        self._fetcher = Fetcher(connection, options.group, topics, metadata)
         self._stopped = threading.Event()
         self._is_open = self._is_closed = self._is_in_callback = False
+        # Whether this is the group's first start with "latest", and the ends are not yet known.
+        self._needs_ends = False
         self._version = self._incarnation = 0
         # The partitions of pending callbacks. One that fails or is cancelled is called again.
         self._added: frozenset[Partition] = frozenset()
@@ -102,7 +111,7 @@ class BaseConsumer(ABC):
     def seek(self, topic: str, partition: int, to: Target) -> None:
         """Continues an assigned partition at an offset, "earliest", "latest" or a `datetime`.
 
-        The next commit stores that position. An offset outside the log falls back to `start`.
+        The next commit stores that position. An offset outside the log means "earliest".
         """
         self._check_usable()
         self._fetcher.seek((topic, partition), to)
@@ -149,9 +158,16 @@ class BaseConsumer(ABC):
                 if number not in range(count):
                     raise InvalidError(f"{topic!r} has partitions 0 to {count - 1}, not {number!r}")
             self._membership = FixedAssignment(connection, it.group)
-            self._fetcher.assign(await self._membership.assign(it.assign))
+            stored = await self._membership.assign(it.assign)
+            # Only these partitions count: the others belong to consumers with their own start.
+            if it.start == "latest" and all(at is None for at in stored.values()):
+                await self._fetcher.start_at_ends(stored)
+            self._fetcher.assign(stored)
             self._added = self._fetcher.assigned
         else:
+            if it.start == "latest":
+                # After joining, the offsets could be those of a member that starts with this one.
+                self._needs_ends = not await has_offsets(connection, it.group, it.topics)
             self._membership = Membership(
                 connection,
                 it.group,
@@ -239,6 +255,7 @@ class BaseConsumer(ABC):
             if incarnation != self._incarnation:
                 message = "the member has lost its partitions: their records are read again"
                 raise ConflictError(message, _codes.GROUP_NOT_ASSIGNED)
+            await self._store_starts()
             revoked = [key for key in needed if key not in fetcher.assigned]
             owned = {key: at for key, at in offsets.items() if key in fetcher.assigned}
             await self._store(owned if may_rewind else fetcher.advances(owned), expected={})
@@ -261,6 +278,12 @@ class BaseConsumer(ABC):
             await self._membership.commit(self._incarnation, offsets, expected)
             self._fetcher.end_commit(offsets)
 
+    async def _store_starts(self) -> None:
+        """Without an offset, a partition would later look as if it had been added."""
+        if (fetcher := self._fetcher).starts:
+            fetcher.observe(stored := await self._membership.stored(list(fetcher.starts)))
+            await self._store(fetcher.advances(fetcher.starts), expected=stored)
+
     async def _commit_automatically(self) -> None:
         fetcher = self._fetcher
 
@@ -268,9 +291,10 @@ class BaseConsumer(ABC):
             if not self._options.auto_commit:
                 return
             await fetcher.apply_requests()
-            # Otherwise the next owner would start at a later "latest".
-            fetcher.observe(stored := await self._membership.stored(fetcher.starts))
-            await self._store(fetcher.advances(fetcher.starts), expected=stored)
+            # A group's first member gets every partition, and must release none without a start.
+            unused = {k: at for k, at in fetcher.first_starts.items() if k not in fetcher.assigned}
+            await self._membership.commit_starts(self._incarnation, unused)
+            await self._store_starts()
 
         try:
             # Even without `auto_commit`, so that a rebalance waits for the commits in progress.
@@ -292,7 +316,15 @@ class BaseConsumer(ABC):
             await self._fetcher.apply_requests()
 
     async def _rebalance(self, incarnation: int, offsets: dict[Partition, int | None]) -> None:
+        if self._needs_ends:
+            found = await describe_partitions(self._connection, self._options.group)
+            await self._fetcher.start_at_ends((it.topic, it.partition) for it in found)
+            self._needs_ends = False
         await self._revoke(incarnation, offsets)
+        if offsets and self._options.auto_commit:
+            # The other partitions get their offsets from their owners.
+            starts = self._fetcher.first_starts
+            self._fetcher.first_starts = {key: starts[key] for key in offsets if key in starts}
         self._added = frozenset(offsets) - (self._fetcher.assigned - self._added)
         self._fetcher.assign(offsets)
         self._membership.release(offsets)

@@ -124,8 +124,8 @@ class _BaseClient(Generic[N, P, C, W, R]):
         With either, records count as processed only through `commit`.
 
         Args:
-            start: Position in a partition without a committed offset, or whose offset is no
-                longer in the log.
+            start: Position of the group's first start, when it has no committed offsets. An added
+                partition, or one whose offset is no longer in the log, starts at "earliest".
             explicit_commit: Confirms that the program calls `commit`.
             auto_commit: Store the position of `start="latest"` without a call of `commit`.
             session_timeout: Seconds without contact after which the member loses its partitions.

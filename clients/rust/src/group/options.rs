@@ -5,9 +5,8 @@ use kontiki_proto::v1;
 use crate::options::in_range;
 use crate::{ConsumerOptions, Error, OutOfRange};
 
-/// The start position in a partition for which the group has no committed offset, or whose
-/// committed offset is out of range. In the second case, a
-/// [`TopicProcessor`](crate::transactions::TopicProcessor) always uses the oldest retained record.
+/// The position of a group's first start, when it has no committed offsets. Afterwards, a partition
+/// without an offset, or whose offset is out of range, is read from its oldest retained record.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Begin {
     /// The oldest retained record.
@@ -38,7 +37,7 @@ pub struct GroupOptions {
     pub pattern: String,
     /// The syntax of `pattern`. Default: NATS subject wildcards.
     pub syntax: v1::PatternSyntax,
-    /// The start position in partitions without a committed offset. Default: the oldest record.
+    /// The position of the group's first start. Default: the oldest record.
     pub begin: Begin,
     /// Auto-commit interval, in milliseconds. A commit covers the records returned before the
     /// latest call to [`next`](crate::GroupConsumer::next). 0 disables auto-commit: call
@@ -61,7 +60,7 @@ pub struct GroupOptions {
     pub assignor: String,
     /// A client name that is shown when the group is described. Default: `rust`.
     pub client: String,
-    /// Options for fetching records. Their `on_out_of_range` is ignored: `begin` applies instead.
+    /// Options for fetching records. Their `on_out_of_range` is always `Earliest`.
     pub consumer: ConsumerOptions,
 }
 

@@ -9,12 +9,12 @@ use tokio::time::Instant;
 use v1::ErrorKind;
 use v1::list_offsets_request::query::At;
 
-use super::{Begin, GroupConsumer, GroupEvent};
+use super::{GroupConsumer, GroupEvent};
 use crate::consumer::{FetchFailure, PartitionKey, offsets};
 use crate::{Error, Fetched, Position};
 
 /// The API's limit on the number of partitions in an offset lookup.
-const LOOKUP_PARTITIONS_MAX: usize = 1_024;
+pub(super) const LOOKUP_PARTITIONS_MAX: usize = 1_024;
 /// Delay before a partition that failed is retried.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
@@ -84,12 +84,18 @@ impl GroupConsumer {
             assignment.partitions.iter().filter(|(key, _)| !self.partitions.contains_key(*key));
         let new: Vec<(PartitionKey, Option<u64>)> =
             new.map(|(key, next)| (key.clone(), *next)).collect();
-        for (key, next) in &new {
-            self.partitions.insert(
-                key.clone(),
-                AssignedPartition { next: *next, ..AssignedPartition::default() },
-            );
+        for (key, committed) in &new {
+            let next = committed.or_else(|| self.first_starts.get(key).copied());
+            if let (None, Some(start)) = (committed, next) {
+                self.commit_start(key.clone(), start);
+            }
+            let partition = AssignedPartition { next, ..AssignedPartition::default() };
+            self.partitions.insert(key.clone(), partition);
             self.to_open.push(key.clone());
+        }
+        if !new.is_empty() {
+            // Later, these names could stand for a topic that was created again.
+            self.first_starts.clear();
         }
         let assigned: Vec<PartitionKey> = new.into_iter().map(|(key, _)| key).collect();
         Ok((!assigned.is_empty()).then_some(GroupEvent::Assigned(assigned)))
@@ -114,12 +120,8 @@ impl GroupConsumer {
         if self.lookup.is_none() && !self.to_look_up.is_empty() {
             let count = self.to_look_up.len().min(LOOKUP_PARTITIONS_MAX);
             let keys: Vec<PartitionKey> = self.to_look_up.drain(..count).collect();
-            let at = match self.options.begin {
-                Begin::Earliest => At::Earliest(true),
-                Begin::Latest => At::Latest(true),
-            };
             let client = self.client.clone();
-            let find = async move { offsets::find_all(&client, keys, at).await };
+            let find = async move { offsets::find_all(&client, keys, At::Earliest(true)).await };
             self.lookup = Some(tokio::spawn(find));
         }
         Ok(())
@@ -143,10 +145,7 @@ impl GroupConsumer {
                     partition.next = Some(offset);
                     self.to_open.push(key.clone());
                     if !partition.has_commit {
-                        self.shared.update(|state| {
-                            state.pending.entry(key).or_insert(offset.into());
-                            state.urgent = true;
-                        });
+                        self.commit_start(key, offset);
                     }
                 }
                 Err(error) => result = self.schedule_retry(key, error),
@@ -236,6 +235,7 @@ mod tests {
             incarnation: 0,
             applied_version: 0,
             partitions: keys.clone().map(|key| (key, AssignedPartition::default())).into(),
+            first_starts: BTreeMap::new(),
             to_open: Vec::new(),
             to_look_up: Vec::new(),
             lookup: None,

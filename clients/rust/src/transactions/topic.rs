@@ -19,6 +19,7 @@ use super::step::{self, Step, Summary};
 use super::{Expected, Unit};
 use crate::backoff::Backoff;
 use crate::consumer::{PartitionKey, offsets};
+use crate::group::start;
 use crate::worker::stopped;
 use crate::{
     Begin, Client, Error, Failure, Fetched, GroupConsumer, GroupEvent, GroupOptions, Position,
@@ -43,7 +44,8 @@ const LOOKUP_PARTITIONS_MAX: usize = 1_024;
 pub struct TopicProcessor {
     client: Client,
     group: String,
-    begin: Begin,
+    /// The ends at the group's first start, of the partitions that it has not resumed yet.
+    first_starts: BTreeMap<PartitionKey, u64>,
     consumer: GroupConsumer,
     partitions: BTreeMap<PartitionKey, Partition>,
     /// The partitions whose committed offset is in doubt, each with the time at which to read it.
@@ -68,19 +70,22 @@ struct Batch {
 impl Client {
     /// Joins a consumer group as an exactly-once processor. [`GroupOptions::commit_ms`] is ignored.
     ///
-    /// [`GroupOptions::begin`] applies only to partitions without a committed offset. If retention
-    /// has passed the committed offset, the processor resumes at the oldest retained record.
-    ///
     /// # Errors
     /// Same as [`Client::join_group`].
     pub async fn topic_processor(&self, options: GroupOptions) -> Result<TopicProcessor, Error> {
-        let (group, begin) = (options.group.clone(), options.begin);
-        // The processor chooses start offsets itself, so the consumer uses its `begin` only when an
-        // offset is out of range.
+        options.validate()?;
+        let group = options.group.clone();
+        let is_at_end = Box::pin(start::is_at_end(self, &options)).await?;
+        // The processor stores start offsets itself, because the consumer would use a plain commit.
         let options = GroupOptions { commit_ms: 0, begin: Begin::Earliest, ..options };
         let consumer = self.join_group(options).await?;
         let (partitions, stale) = (BTreeMap::new(), BTreeMap::new());
-        Ok(TopicProcessor { client: self.clone(), group, begin, consumer, partitions, stale })
+        let first_starts = match is_at_end {
+            true => Box::pin(start::ends(self, &group)).await?,
+            false => BTreeMap::new(),
+        };
+        let client = self.clone();
+        Ok(TopicProcessor { client, group, first_starts, consumer, partitions, stale })
     }
 }
 
@@ -280,13 +285,9 @@ impl TopicProcessor {
     /// records.
     async fn start(&mut self, keys: Vec<PartitionKey>) -> Result<(), Error> {
         let Some(member) = self.consumer.member() else { return Ok(()) };
-        let at = match self.begin {
-            Begin::Earliest => At::Earliest(true),
-            Begin::Latest => At::Latest(true),
-        };
         let (mut unit, mut starts, mut result) = (self.client.unit(), Vec::new(), Ok(()));
-        for (key, found) in offsets::find_all(&self.client, keys, at).await {
-            match found {
+        for (key, found) in offsets::find_all(&self.client, keys, At::Earliest(true)).await {
+            match self.first_starts.get(&key).copied().map_or(found, Ok) {
                 Ok(start) => {
                     let offset = group_offset(&key, start);
                     unit.commit_offset_as(
@@ -318,6 +319,7 @@ impl TopicProcessor {
 
     fn set_committed(&mut self, key: &PartitionKey, offset: u64) {
         self.stale.remove(key);
+        self.first_starts.remove(key);
         if let Some(partition) = self.partitions.get_mut(key) {
             partition.committed = offset;
         }

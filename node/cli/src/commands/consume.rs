@@ -42,8 +42,8 @@ Examples:
 pub struct ConsumeArgs {
     /// Topic name; with --group, also a topic pattern such as 'orders.*'
     topic: String,
-    /// Consume as a member of this consumer group; --from applies only to partitions without a
-    /// committed offset
+    /// Consume as a member of this consumer group; --from applies only while the group has no
+    /// committed offsets
     #[arg(long, value_name = "NAME", conflicts_with_all = ["partition", "output_file"])]
     group: Option<String>,
     /// Partitions to read [default: all]

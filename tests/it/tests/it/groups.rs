@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use kontiki_client::{
-    Client, Fetched, GroupConsumer, GroupOptions, NewRecord, Options, ProducerOptions, v1,
+    Begin, Client, Fetched, GroupConsumer, GroupOptions, NewRecord, Options, ProducerOptions, v1,
 };
 use kontiki_it::{Cluster, process, wait};
 use tokio_stream::StreamExt as _;
@@ -301,6 +301,27 @@ async fn closing_commits_all_but_the_records_returned_last() {
     let committed = offsets(&client).await;
     let offset = |fetched: &Fetched| committed[&(TOPIC.to_owned(), fetched.partition)];
     assert_eq!((offset(&first), offset(&last)), (1, 0));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_the_first_start_of_a_group_skips_records() {
+    let cluster = Cluster::start_stable("groups-first-start").await;
+    cluster.create_topic(TOPIC, PARTITIONS).await;
+    let client = client(&cluster, 0);
+    write(client.clone(), 0..PARTITIONS).await;
+    let options = GroupOptions { begin: Begin::Latest, ..GroupOptions::new(GROUP, &[TOPIC]) };
+    client.join_group(options.clone()).await.unwrap().close().await.unwrap();
+    assert_eq!(offsets(&client).await.into_values().collect::<Vec<_>>(), [1; 12]);
+
+    let request = v1::AddPartitionsRequest { topic: TOPIC.to_owned(), partitions: PARTITIONS + 1 };
+    client.admin().add_partitions(request).await.unwrap();
+    wait::until("a write to the added partition", || async {
+        let record = NewRecord::new(TOPIC, "added").partition(PARTITIONS);
+        client.unit().produce(record).commit().await.map_err(|error| error.to_string())
+    })
+    .await;
+    let fetched = next(&mut client.join_group(options).await.unwrap()).await;
+    assert_eq!((fetched.partition, fetched.records[0].offset), (PARTITIONS, 0));
 }
 
 async fn next(consumer: &mut GroupConsumer) -> Fetched {
