@@ -173,8 +173,8 @@ class _BaseClient(Generic[N, P, C, W, R]):
             concurrency: Number of messages that are processed at once, each in a thread or task.
             lease: Seconds until the messages of a crashed worker are redelivered; 0 means the
                 queue's setting.
-            convert: The version or format of the bodies. The handler also gets the messages that
-                have a `convert_error`.
+            convert: The version or format of the bodies. A message that cannot be converted fails
+                with the error class `conversion`, without a call of the handler.
             name: Identifies the worker to operators, in at most 64 bytes. Its consumer id is this
                 name with a random suffix.
         """

@@ -213,10 +213,12 @@ impl TopicProcessor {
     {
         let Batch { fetched, committed, member } = batch;
         let (key, next) = ((fetched.topic.clone(), fetched.partition), fetched.next_offset);
-        // Past transaction markers and aborted records, only the offset has to move.
-        let handled = match fetched.records.is_empty() {
-            true => Ok(self.client.unit()),
-            false => handler(fetched, self.client.unit()).await,
+        let error = fetched.records.iter().find_map(crate::ConsumedRecord::conversion_error);
+        let handled = match self.client.conversion_failure(error) {
+            Some(failure) => Err(failure),
+            // Past transaction markers and aborted records, only the offset has to move.
+            None if fetched.records.is_empty() => Ok(self.client.unit()),
+            None => handler(fetched, self.client.unit()).await,
         };
         let mut unit = match handled {
             Ok(unit) => unit,
