@@ -110,7 +110,7 @@ class Bucket(http.server.ThreadingHTTPServer):
     def read(self, access: Access, path: str, requested: str) -> Response:
         access.reads.add(path)
         if not (self.folder / path).is_file():
-            return 404, b"", {}
+            return 404, b"<Error><Code>NoSuchKey</Code></Error>", {}
         body = (self.folder / path).read_bytes()
         headers = {"Last-Modified": self.modified(path, "%a, %d %b %Y %H:%M:%S GMT")}
         if not requested:

@@ -5,9 +5,15 @@ use object_store::client::HttpError;
 /// The start of the client's message for an error response. The client does not export that error's
 /// type, so the status is available only as text.
 const STATUS_PREFIX: &str = "Server returned non-2xx status code: ";
-/// S3's error codes that ask for a retry although their status is 400 or 409.
-const TRANSIENT_CODES: [&str; 5] =
-    ["SlowDown", "Throttling", "ThrottlingException", "RequestTimeout", "OperationAborted"];
+/// The error codes of S3 and STS that ask for a retry although their status is 400 or 409.
+const TRANSIENT_CODES: [&str; 6] = [
+    "SlowDown",
+    "Throttling",
+    "ThrottlingException",
+    "RequestTimeout",
+    "OperationAborted",
+    "IDPCommunicationError",
+];
 /// Maximum length of any other response in an error. A proxy may respond with a whole page.
 const REASON_CHARS_MAX: usize = 400;
 
@@ -88,9 +94,31 @@ fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
     rest.split('<').next()
 }
 
+/// Returns S3's error code in a response with status 404. It is empty if the response has none.
+fn not_found_code(error: &object_store::Error) -> Option<String> {
+    let text = root_cause(error);
+    let response = text.strip_prefix(STATUS_PREFIX).filter(|it| it.starts_with("404"))?;
+    Some(element(response, "Code").unwrap_or_default().to_owned())
+}
+
+/// Whether a response has status 404, but says nothing about the object. A proxy such as Traefik
+/// responds like that while the store behind it restarts.
+pub(crate) fn is_misrouted(error: &object_store::Error) -> bool {
+    not_found_code(error).is_some_and(|code| code != "NoSuchKey")
+}
+
+pub(crate) fn is_missing_bucket(error: &object_store::Error) -> bool {
+    not_found_code(error).is_some_and(|code| code == "NoSuchBucket")
+}
+
+/// Whether the file system or the store itself reports that the object does not exist.
+pub(crate) fn is_missing_object(error: &object_store::Error) -> bool {
+    matches!(error, object_store::Error::NotFound { .. }) && !is_misrouted(error)
+}
+
 /// Whether the same request may succeed later.
 pub(crate) fn is_transient(error: &object_store::Error) -> bool {
-    if sources(error).any(|source| source.downcast_ref::<HttpError>().is_some()) {
+    if is_misrouted(error) || sources(error).any(|it| it.downcast_ref::<HttpError>().is_some()) {
         return true;
     }
     let text = root_cause(error);
@@ -118,6 +146,21 @@ pub(crate) fn reason(error: &object_store::Error) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_code_of_s3_says_that_an_object_is_missing() {
+        for (body, is_missing) in [
+            ("<Error><Code>NoSuchKey</Code></Error>", true),
+            ("<Error><Code>NoSuchBucket</Code></Error>", false),
+            ("404 page not found", false),
+            ("", false),
+        ] {
+            let source = format!("{STATUS_PREFIX}404 Not Found: {body}").into();
+            let error = object_store::Error::NotFound { path: "a".to_owned(), source };
+            assert_eq!(is_missing_object(&error), is_missing, "{body}");
+            assert_eq!(is_transient(&error), !is_missing, "{body}");
+        }
+    }
 
     #[test]
     fn only_the_code_and_message_of_an_error_document_are_shown() {

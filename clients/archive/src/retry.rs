@@ -8,7 +8,7 @@ use kontiki_client::Backoff;
 use object_store::client::{HttpError, HttpErrorKind};
 use tokio::time::Instant;
 
-use crate::error::{is_transient, reason, sources};
+use crate::error::{is_misrouted, is_missing_bucket, is_transient, reason, sources};
 
 /// Time after its first failure for which a request is repeated.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(300);
@@ -39,11 +39,13 @@ impl Retry {
             if !result.as_ref().is_err_and(is_unreachable) {
                 self.was_reached.store(true, Ordering::Relaxed);
             }
+            let was_reached = self.was_reached.load(Ordering::Relaxed);
             let error = match result {
+                // A bucket that has never responded is probably mistyped.
+                Err(error) if !was_reached && is_missing_bucket(&error) => return Err(error),
                 Err(error) if is_transient(&error) => error,
                 result @ (Ok(_) | Err(_)) => return result,
             };
-            let was_reached = self.was_reached.load(Ordering::Relaxed);
             let timeout = if was_reached { RETRY_TIMEOUT } else { FIRST_CONTACT_TIMEOUT };
             let elapsed = first_failure.get_or_insert_with(Instant::now).elapsed();
             if elapsed >= timeout {
@@ -59,12 +61,12 @@ impl Retry {
     }
 }
 
-/// Whether the endpoint accepts no connection, or does not respond with HTTP. The client reports a
-/// connection attempt without an answer as `Timeout`, not as `Connect`.
+/// Whether the endpoint accepts no connection, does not respond with HTTP, or does not lead to the
+/// bucket. The client reports a connection attempt without an answer as `Timeout`, not `Connect`.
 fn is_unreachable(error: &object_store::Error) -> bool {
     let mut failures = sources(error).filter_map(|source| source.downcast_ref::<HttpError>());
     let kinds = [HttpErrorKind::Connect, HttpErrorKind::Timeout, HttpErrorKind::Unknown];
-    failures.any(|it| kinds.contains(&it.kind()))
+    is_misrouted(error) || failures.any(|it| kinds.contains(&it.kind()))
 }
 
 #[cfg(test)]
@@ -95,8 +97,9 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn transient_failures_are_retried_for_five_minutes() {
         let timeout = "400 Bad Request: <Error><Code>RequestTimeout</Code></Error>";
+        let sts = "400 Bad Request: <Error><Code>IDPCommunicationError</Code></Error>";
         let full = "507 Insufficient Storage: ";
-        for text in ["503 Service Unavailable: ", "429 Too Many Requests: ", full, timeout] {
+        for text in ["503 Service Unavailable: ", "429 Too Many Requests: ", full, timeout, sts] {
             assert!(outlasts(&Retry::default(), 299, || status(text)).await, "{text}");
             assert!(!outlasts(&Retry::default(), 301, || status(text)).await, "{text}");
         }
@@ -104,6 +107,20 @@ mod tests {
         for text in ["403 Forbidden: ", "400 Bad Request: ", "501 Not Implemented: "] {
             assert!(!outlasts(&Retry::default(), 1, || status(text)).await, "{text}");
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_404_that_is_not_about_the_object_is_an_outage_once_the_bucket_has_responded() {
+        let proxy = || status("404 Not Found: 404 page not found");
+        let no_bucket = || status("404 Not Found: <Error><Code>NoSuchBucket</Code></Error>");
+        let no_key = || status("404 Not Found: <Error><Code>NoSuchKey</Code></Error>");
+        let retry = Retry::default();
+        assert!(!outlasts(&retry, 1, no_bucket).await);
+        assert!(!outlasts(&retry, 26, proxy).await);
+        assert!(outlasts(&retry, 24, proxy).await);
+        assert!(outlasts(&retry, 299, proxy).await);
+        assert!(outlasts(&retry, 299, no_bucket).await);
+        assert!(!outlasts(&retry, 1, no_key).await);
     }
 
     #[tokio::test(start_paused = true)]

@@ -15,6 +15,7 @@ use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt as _};
 
 use crate::bucket::{self, KEY_BYTES_MAX};
 use crate::connector::Connector;
+use crate::error::is_missing_object;
 use crate::retry::Retry;
 use crate::{Error, Progress, directory, file, name, variables};
 
@@ -165,7 +166,7 @@ impl Target {
         let (store, key) = (&self.store, &Path::from(path));
         match self.retry.run(|| async move { store.get(key).await?.bytes().await }).await {
             Ok(bytes) => Ok(Some(bytes)),
-            Err(object_store::Error::NotFound { .. }) => Ok(None),
+            Err(error) if is_missing_object(&error) => Ok(None),
             Err(error) => Err(self.store_error(path)(error)),
         }
     }
@@ -179,8 +180,8 @@ impl Target {
     pub(crate) async fn delete(&self, path: &str) -> Result<(), Error> {
         let key = &Path::from(path);
         match self.retry.run(|| self.store.delete(key)).await {
-            Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
-            Err(error) => Err(self.store_error(path)(error)),
+            Err(error) if is_missing_object(&error) => Ok(()),
+            deleted => deleted.map_err(self.store_error(path)),
         }
     }
 

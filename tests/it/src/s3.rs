@@ -43,6 +43,8 @@ struct Shared {
 struct Faults {
     /// If set, the number of times that each distinct request has been received.
     attempts: Option<BTreeMap<String, usize>>,
+    /// The responses to the first of these attempts.
+    failures: &'static [&'static str],
     /// Keys that cannot be deleted.
     locked: BTreeSet<String>,
     /// Keys in the storage class `GLACIER`.
@@ -141,7 +143,18 @@ impl MockS3 {
 
     /// Makes the first attempts of every following request fail, each in another way.
     pub fn throttle(&self) {
-        self.faults().attempts = Some(BTreeMap::new());
+        self.fail_with(&FAILURES);
+    }
+
+    /// Answers the first attempt of every following request like a proxy without a backend.
+    pub fn misroute(&self) {
+        self.fail_with(&["HTTP/1.1 404 Not Found\r\nConnection: close\r\n\r\n404 page not found"]);
+    }
+
+    fn fail_with(&self, failures: &'static [&'static str]) {
+        let mut faults = self.faults();
+        faults.attempts = Some(BTreeMap::new());
+        faults.failures = failures;
     }
 
     /// Denies the deletion of the existing objects whose key contains `part`, and of no others.
@@ -171,11 +184,12 @@ impl MockS3 {
         let mut faults = self.faults();
         faults.requests += 1;
         let key = format!("{} {}", request.method, request.path);
+        let failures = faults.failures;
         let attempts = faults.attempts.as_mut()?.entry(key).or_default();
         *attempts += 1;
         // Only the response to a GET has a body that the client reads.
-        let count = if request.method == "GET" { FAILURES.len() } else { FAILURES.len() - 1 };
-        FAILURES[..count].get(*attempts - 1).copied()
+        let is_noticed = |it: &&str| request.method == "GET" || !it.starts_with("HTTP/1.1 200");
+        failures.get(*attempts - 1).copied().filter(is_noticed)
     }
 
     async fn serve(&self, mut connection: TcpStream) {

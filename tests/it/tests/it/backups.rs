@@ -263,6 +263,18 @@ async fn every_command_outlasts_throttling_and_dropped_connections() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_404_of_a_proxy_fails_no_upload_and_hides_no_file() {
+    let store = MockS3::start().await;
+    let cluster = Cluster::launch("misrouted", 1, LaunchConfig::default()).await;
+    run_json(backup(&store, Some(&cluster), "create")).await;
+    store.misroute();
+    let created = run_json(backup(&store, Some(&cluster), "create")).await;
+    store.misroute();
+    assert_eq!(run_json(backup(&store, None, "verify")).await, created);
+    assert_eq!(run_json(backup(&store, None, "list")).await[1], created);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn retention_leaves_a_locked_backup_intact_until_it_is_unlocked() {
     let store = MockS3::start().await;
     let cluster = Cluster::launch("retention", 1, LaunchConfig::default()).await;
