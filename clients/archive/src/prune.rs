@@ -27,7 +27,8 @@ pub struct PruneOptions {
     pub is_dry_run: bool,
     /// Whether to delete backups that a command may still be writing or restoring.
     pub ignores_running: bool,
-    /// Whether to delete damaged backups of any age, if an intact one remains.
+    /// Whether to delete backups of any age that are still damaged when they are read again, if an
+    /// intact one remains.
     pub deletes_damaged: bool,
 }
 
@@ -286,9 +287,10 @@ impl<'a> Pruner<'a> {
                     && self.usage[&own[at].name].completed_ms
                         > self.usage[&own[newest].name].completed_ms
             };
+            let is_old = |at: &usize| Some(*at) != base && !has_newer_data(*at);
+            let old = BTreeSet::from_iter((0..end).filter(is_old));
             let (expired, kept): (Vec<usize>, Vec<usize>) = (0..own.len()).partition(|at| {
-                *at < end && Some(*at) != base && !has_newer_data(*at)
-                    || self.options.deletes_damaged && damaged.contains(at)
+                old.contains(at) || self.options.deletes_damaged && damaged.contains(at)
             });
             let lasts = BTreeMap::from_iter(kept.into_iter().map(|at| (sets[at], at)));
             let deletes_nothing = expired.iter().all(|at| lasts.get(&sets[*at]) > Some(at));
@@ -296,8 +298,13 @@ impl<'a> Pruner<'a> {
                 if deletes_nothing { Ok(()) } else { self.check(&own[newest].name).await };
             match checked {
                 Ok(()) => {
-                    let entry = |at: usize| (own[at].name.clone(), manifest(at).cloned());
-                    return Ok(expired.into_iter().map(entry).collect());
+                    let mut confirmed = Vec::new();
+                    for at in expired {
+                        if old.contains(&at) || self.is_still_damaged(&own[at].name).await? {
+                            confirmed.push((own[at].name.clone(), manifest(at).cloned()));
+                        }
+                    }
+                    return Ok(confirmed);
                 }
                 Err(error) if error.is_store_unavailable() => return Err(error),
                 // Another command has pruned up to a newer backup.
@@ -309,6 +316,32 @@ impl<'a> Pruner<'a> {
             }
         }
         Ok(Vec::new())
+    }
+
+    /// Reads the manifest and the marked files again: they may have been repaired, or the store may
+    /// have returned them wrongly. If they are intact, their marks are removed.
+    async fn is_still_damaged(&mut self, name: &str) -> Result<bool, Error> {
+        let (target, contents, is_dry_run) = (self.target, &self.contents, self.options.is_dry_run);
+        let read = Box::pin(async move {
+            let reader = Reader::for_checksums(target, name).await?;
+            let mut files = reader.files();
+            files.retain(|path, _| contents.is_damaged(path));
+            let found = verify::check(&reader, files).await;
+            if is_dry_run || !found.damaged.is_empty() {
+                return found.into_result();
+            }
+            found.record(&reader).await
+        });
+        let result = read.await;
+        match result {
+            Ok(()) | Err(Error::NotFound(_)) => Ok(false),
+            Err(Error::Corrupt(_)) => Ok(true),
+            Err(error) if error.is_store_unavailable() => Err(error),
+            Err(error) => {
+                self.report.errors.push(error);
+                Ok(false)
+            }
+        }
     }
 
     /// Reads all files of a backup, unless this command has just written them.

@@ -362,6 +362,20 @@ async fn newer_damaged_backups_are_deleted_on_request_if_an_intact_one_remains()
 }
 
 #[tokio::test]
+async fn a_marked_backup_that_is_intact_is_not_deleted_as_damaged() {
+    let (_dir, target) = target();
+    store(&target, "ours", 1).await;
+    let marked = store(&target, "ours", 2).await.name;
+    target.put(&damage_mark(&file::path(&marked, 0, 0)), "".into()).await.unwrap();
+    for is_dry_run in [true, false] {
+        let options = PruneOptions { is_dry_run, deletes_damaged: true, ..options(2) };
+        let report = prune_store(&target, options).await.unwrap();
+        assert!(report.deleted.is_empty() && report.errors.is_empty(), "{report:?}");
+        assert_eq!(damaged(&target).await, [false, is_dry_run]);
+    }
+}
+
+#[tokio::test]
 async fn a_backup_that_began_earlier_but_has_the_newest_data_is_kept() {
     let (dir, target) = target();
     let CreatedBackup { name, mut manifest } = store(&target, "ours", 1).await;

@@ -31,6 +31,8 @@ pub struct PruneArgs {
     #[arg(long)]
     ignore_running: bool,
     /// Also delete damaged backups of any age, if an intact one remains
+    ///
+    /// Their damaged files are read again first, and a backup that is intact by then stays.
     #[arg(long)]
     damaged: bool,
     /// Authenticate the manifests of backups that have a key of this file (repeatable)
