@@ -210,7 +210,7 @@ backup:
 # pod fields of `backup`. Scheduled backups and links are paused until you disable it again.
 restore:
   enabled: false
-  # Name of the backup. Default: the newest.
+  # Name of the backup. Default: the newest. Required if the store has backups of several clusters.
   backup: ""
   # Whether to accept a backup that is not encrypted, although this release has a key.
   allowUnencrypted: false

@@ -282,7 +282,7 @@ mod tests {
             let manifest = store(&target, second, true, None).await;
             let name = manifest.original_name();
             assert_eq!(manifest.time_ms, i64::from(second) * 1_000);
-            assert_eq!(crate::newest(&target).await.unwrap().name, name);
+            assert_eq!(crate::newest(&target, None).await.unwrap().name, name);
             assert_eq!(base_name(&target).await.as_ref(), Some(&name));
             let created = crate::CreatedBackup { name, manifest };
             crate::prune(&target, &created, std::num::NonZeroUsize::MIN).await;

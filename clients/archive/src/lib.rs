@@ -71,7 +71,7 @@ mod writer;
 pub use self::assemble::assemble;
 pub use self::create::{CreatedBackup, create, create_incremental, encrypted_members, record};
 pub use self::error::Error;
-pub use self::listing::{BackupState, ListedBackup, NewestBackup, list, newest};
+pub use self::listing::{BackupState, ListedBackup, NewestBackup, list, newest, newest_to_restore};
 pub use self::manifest::Manifest;
 pub use self::progress::Progress;
 pub use self::prune::{PruneOptions, PruneReport, prune, prune_store};

@@ -160,12 +160,66 @@ pub(crate) async fn inspect_all(
     Ok(all)
 }
 
-/// Returns the newest backup that has a manifest.
+/// Returns the newest backup that has a manifest, of any cluster or of the given one.
 ///
 /// # Errors
 /// No such backup exists, its manifest is corrupt, or the target can't be listed.
-pub async fn newest(target: &Target) -> Result<NewestBackup, Error> {
-    let mut all = list(target).await?;
+pub async fn newest(target: &Target, cluster_id: Option<&str>) -> Result<NewestBackup, Error> {
+    select_newest(target, list(target).await?, cluster_id)
+}
+
+/// Like [`newest`], but never chooses between clusters. The newest backup may be that of an empty
+/// replacement, or of a copy that was restored from old data.
+///
+/// # Errors
+/// As [`newest`], or `cluster_id` is `None` and the target may have backups of several clusters.
+pub async fn newest_to_restore(
+    target: &Target,
+    cluster_id: Option<&str>,
+) -> Result<NewestBackup, Error> {
+    let all = list(target).await?;
+    if cluster_id.is_none() {
+        require_one_cluster(target, &all)?;
+    }
+    select_newest(target, all, cluster_id)
+}
+
+fn require_one_cluster(target: &Target, all: &[ListedBackup]) -> Result<(), Error> {
+    let (mut choices, mut unknown) = (BTreeMap::new(), None);
+    for ListedBackup { name, state, .. } in all {
+        match state {
+            BackupState::Complete(it) => {
+                let (id, rows) = (&it.cluster_id, it.rows());
+                let fence = if it.fenced_ms.is_some() { ", fenced" } else { "" };
+                choices.insert(id, format!("cluster {id} (newest: {name}, {rows} rows{fence})"));
+            }
+            // The backups of a replaced cluster precede all those of its replacement.
+            BackupState::Corrupt(_) | BackupState::Unreadable(_) if choices.is_empty() => {
+                unknown = Some(format!("an unknown cluster ({} is unusable)", path(name)));
+            }
+            BackupState::Corrupt(_) | BackupState::Unreadable(_) | BackupState::Incomplete => {}
+        }
+    }
+    let choices = Vec::from_iter(choices.into_values().chain(unknown));
+    if choices.len() < 2 {
+        return Ok(());
+    }
+    Err(Error::Target(format!(
+        "{target} has backups of {}: see `kontiki backup list`, and select one with --backup or \
+         --cluster-id",
+        choices.join(" and of ")
+    )))
+}
+
+fn select_newest(
+    target: &Target,
+    mut all: Vec<ListedBackup>,
+    cluster_id: Option<&str>,
+) -> Result<NewestBackup, Error> {
+    if let Some(id) = cluster_id {
+        // A backup without a valid manifest may be this cluster's.
+        all.retain(|it| !matches!(&it.state, BackupState::Complete(it) if it.cluster_id != id));
+    }
     let mut incomplete = Vec::new();
     while let Some(last) = all.pop() {
         let is_named_as_backup = name::timestamp(&last.name).is_some();
@@ -196,14 +250,15 @@ pub async fn newest(target: &Target) -> Result<NewestBackup, Error> {
             }
         }
     }
-    Err(Error::NotFound(format!("{target} has no backups")))
+    let cluster = cluster_id.map(|id| format!(" of cluster {id}")).unwrap_or_default();
+    Err(Error::NotFound(format!("{target} has no backups{cluster}")))
 }
 
 /// Returns the named backup, or the newest one if `name` is `None`, with its whole manifest.
 pub(crate) async fn find(target: &Target, name: Option<&str>) -> Result<(String, Manifest), Error> {
     let name = &match name {
         Some(name) => name.trim_matches('/').to_owned(),
-        None => newest(target).await?.name,
+        None => newest(target, None).await?.name,
     };
     match inspect_backup(target, name).await? {
         BackupState::Unreadable(reason) => Err(Error::unreadable(reason)),

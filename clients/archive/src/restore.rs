@@ -12,8 +12,8 @@ use crate::parts::PartReader;
 use crate::reader::Reader;
 use crate::{Error, Manifest, Progress, SHARD_CONCURRENCY, Target, file};
 
-/// Restores the named backup, or the newest one. Clients of the cluster see none of the data until
-/// this returns. Calling it again resumes an interrupted restore.
+/// Restores the named backup. Clients of the cluster see none of the data until this returns.
+/// Calling it again resumes an interrupted restore.
 ///
 /// # Errors
 /// The cluster is not new or is incompatible with the backup, the keys do not fit, a file is
@@ -21,10 +21,10 @@ use crate::{Error, Manifest, Progress, SHARD_CONCURRENCY, Target, file};
 pub async fn restore(
     admin: &Admin,
     target: &Target,
-    name: Option<&str>,
+    name: &str,
 ) -> Result<(String, Manifest), Error> {
     // Check the key first, because beginning the restore ties the cluster to this backup.
-    let reader = Reader::open(target, name).await?;
+    let reader = Reader::open(target, Some(name)).await?;
     let (name, manifest, progress) = (&reader.name, &reader.manifest, target.progress());
     progress.total_bytes.store(manifest.bytes(), Ordering::Relaxed);
     for shard in &manifest.shards {

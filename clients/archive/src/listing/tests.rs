@@ -56,7 +56,7 @@ async fn an_unreadable_manifest_matters_only_if_it_is_the_newest() {
     assert!(matches!(list(&target).await.unwrap()[1].state, BackupState::Unreadable(_)));
     let latest = "19700101T000003Z-cccccccc";
     target.put(&path(latest), manifest(3_000).into()).await.unwrap();
-    assert_eq!(newest(&target).await.unwrap().name, latest);
+    assert_eq!(newest(&target, None).await.unwrap().name, latest);
 }
 
 #[tokio::test]
@@ -69,7 +69,7 @@ async fn backups_are_ordered_by_manifest_time_not_by_name() {
         list(&target).await.unwrap().into_iter().map(|backup| backup.name).collect();
     assert_eq!(names, ["renamed", NEWER, same_second]);
     target.put(&path(same_second), "{".into()).await.unwrap();
-    assert!(matches!(newest(&target).await, Err(Error::Corrupt(_))));
+    assert!(matches!(newest(&target, None).await, Err(Error::Corrupt(_))));
 }
 
 #[tokio::test]
@@ -80,7 +80,7 @@ async fn a_later_backup_without_a_manifest_is_reported() {
     assert!(matches!(find(&target, None).await, Err(Error::NotFound(_))));
     assert!(matches!(find(&target, Some(NEWER)).await, Err(Error::NotFound(_))));
     target.put(&path(OLDER), manifest(1_000).into()).await.unwrap();
-    let NewestBackup { name, incomplete, .. } = newest(&target).await.unwrap();
+    let NewestBackup { name, incomplete, .. } = newest(&target, None).await.unwrap();
     assert_eq!((name.as_str(), incomplete), (OLDER, vec![NEWER.to_owned()]));
 }
 
@@ -124,7 +124,7 @@ async fn a_fenced_backup_is_as_old_as_its_fence_but_follows_those_of_its_own_clu
         let (it, bytes) = it.sign(None, None).seal();
         assert_eq!(it.format, if fenced_ms.is_some() { 4 } else { 1 });
         target.put(&path(&it.original_name()), bytes.into()).await.unwrap();
-        let NewestBackup { manifest, other_clusters, .. } = newest(&target).await.unwrap();
+        let NewestBackup { manifest, other_clusters, .. } = newest(&target, None).await.unwrap();
         assert_eq!(manifest.time_ms, expected_ms);
         assert_eq!(other_clusters.len(), usize::from(time_ms > 1_000));
         assert!(!other_clusters.contains(&manifest.cluster_id));
@@ -133,5 +133,31 @@ async fn a_fenced_backup_is_as_old_as_its_fence_but_follows_those_of_its_own_clu
     let mut late = Manifest::read(&manifest(14_000)).unwrap();
     (late.cluster_id, late.fenced_ms) = ("old".to_owned(), Some(4_000));
     target.put(&path(&late.original_name()), late.seal().1.into()).await.unwrap();
-    assert!(matches!(newest(&target).await, Err(Error::Corrupt(_))), "it may be the primary's");
+    assert!(
+        matches!(newest(&target, None).await, Err(Error::Corrupt(_))),
+        "it may be the primary's"
+    );
+}
+
+#[tokio::test]
+async fn a_restore_does_not_choose_between_clusters() {
+    let of_cluster = |id: &str, time_ms| {
+        let mut it = Manifest::read(&manifest(time_ms)).unwrap();
+        id.clone_into(&mut it.cluster_id);
+        it.seal().1
+    };
+    let backups = [(OLDER, of_cluster("lost", 1_000)), (NEWER, of_cluster("lost", 2_000))];
+    let (_dir, target) = target(&backups).await;
+    assert_eq!(newest_to_restore(&target, None).await.unwrap().name, NEWER);
+
+    target.put(&path(NEWER), of_cluster("empty", 2_000).into()).await.unwrap();
+    let text = newest_to_restore(&target, None).await.unwrap_err().to_string();
+    assert!([OLDER, NEWER, "--cluster-id"].iter().all(|it| text.contains(it)), "{text}");
+    assert_eq!(newest_to_restore(&target, Some("lost")).await.unwrap().name, OLDER);
+    assert!(matches!(newest_to_restore(&target, Some("other")).await, Err(Error::NotFound(_))));
+
+    target.put(&path(OLDER), "{".into()).await.unwrap();
+    let text = newest_to_restore(&target, None).await.unwrap_err().to_string();
+    assert!(text.contains(&path(OLDER)), "{text}");
+    assert!(matches!(newest_to_restore(&target, Some("lost")).await, Err(Error::Corrupt(_))));
 }

@@ -38,6 +38,8 @@ pub enum BackupCommand {
     ///
     /// The restored data is not visible to clients until the restore is complete. If the restore is
     /// interrupted, run it again. Users are restored without passwords and access keys.
+    ///
+    /// If TARGET has backups of several clusters, --backup or --cluster-id is required.
     Restore(restore::RestoreArgs),
     /// Delete old backups without making a new one, for example from a full store
     ///
@@ -83,6 +85,9 @@ pub struct BackupSelector {
     /// Backup name, as shown by `backup list` [default: the newest backup]
     #[arg(long, value_name = "NAME")]
     backup: Option<String>,
+    /// Use the newest backup of this cluster, if TARGET has those of several
+    #[arg(long, value_name = "ID", conflicts_with = "backup")]
+    cluster_id: Option<String>,
     /// File with the key of an encrypted backup (repeatable)
     #[arg(long, value_name = "FILE")]
     key_file: Vec<PathBuf>,
@@ -113,7 +118,8 @@ pub(super) async fn run(command: BackupCommand, globals: &Globals) -> Result<(),
         }
         BackupCommand::Verify(selector) => {
             let target = selector.open()?;
-            let name = resolve_backup_name(&target, selector.backup).await?;
+            let newest = kontiki_archive::newest(&target, selector.cluster_id.as_deref());
+            let name = resolve_backup_name(&target, selector.backup, newest).await?;
             let verify = kontiki_archive::verify(&target, Some(&name));
             let (name, manifest) = progress::show("verifying", target.progress(), verify).await?;
             print_summary(json, "Verified", &name, &manifest, "; all files are intact")
@@ -214,17 +220,20 @@ fn warn_of_fence(name: &str, manifest: &Manifest) {
     }
 }
 
-/// Returns the requested backup name, or that of the newest backup that has a manifest.
-async fn resolve_backup_name(target: &Target, requested: Option<String>) -> Result<String, Error> {
+/// Returns the requested backup name, or else that of `newest`.
+async fn resolve_backup_name(
+    target: &Target,
+    requested: Option<String>,
+    newest: impl Future<Output = Result<NewestBackup, Error>>,
+) -> Result<String, Error> {
     if let Some(name) = requested {
         return Ok(name);
     }
-    let NewestBackup { name, manifest, incomplete, other_clusters } =
-        kontiki_archive::newest(target).await?;
+    let NewestBackup { name, manifest, incomplete, other_clusters } = newest.await?;
     if !other_clusters.is_empty() {
         output::notice(&format!(
             "warning: using {name} of cluster {}, but {target} also has backups of {}: see \
-             `kontiki backup list`, and select another with --backup",
+             `kontiki backup list`, and select another with --backup or --cluster-id",
             manifest.cluster_id,
             Vec::from_iter(other_clusters).join(", ")
         ));

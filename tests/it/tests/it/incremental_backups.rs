@@ -110,11 +110,14 @@ async fn incremental_backups_copy_only_changes_and_restore_like_a_full_one() {
     let expected = contents(&cluster);
     drop(cluster);
     let restored = launch("incremental-restored", 1).await;
-    let name = last["backup"].as_str().unwrap();
-    backup(&restored, &format!("restore {} --backup {name}", target.display()));
-    assert!(contents(&restored) == expected, "the restored data differs");
     let other = backup(&restored, &format!("{create} --incremental"));
     assert_eq!(other["incremental"], false, "another cluster's backup is no base");
+    let (name, id) = (last["backup"].as_str().unwrap(), last["cluster_id"].as_str().unwrap());
+    expect_error(&restored, &format!("backup restore {}", target.display()), id);
+    let verified = backup(&restored, &format!("verify {} --cluster-id {id}", target.display()));
+    assert_eq!(verified["cluster_id"], id);
+    backup(&restored, &format!("restore {} --backup {name}", target.display()));
+    assert!(contents(&restored) == expected, "the restored data differs");
 }
 
 /// Forwards connections to `node`, but closes each after `6 * PART_BYTES` of responses.

@@ -21,9 +21,10 @@ pub(super) async fn run(args: RestoreArgs, globals: &Globals) -> Result<(), Comm
     let RestoreArgs { selector, allow_expiry } = args;
     let target = selector.open()?;
     let admin = globals.client()?.admin();
-    let name = resolve_backup_name(&target, selector.backup).await?;
+    let newest = kontiki_archive::newest_to_restore(&target, selector.cluster_id.as_deref());
+    let name = resolve_backup_name(&target, selector.backup, newest).await?;
     warn_of_reused_ids(&admin).await;
-    let restore = Box::pin(kontiki_archive::restore(&admin, &target, Some(&name)));
+    let restore = Box::pin(kontiki_archive::restore(&admin, &target, &name));
     let restore = Box::pin(kontiki_archive::while_restoring(&admin, &target, &name, restore));
     let (name, manifest) = progress::show("restoring", target.progress(), restore).await?;
     print_summary(globals.is_json(), "Restored", &name, &manifest, "; the cluster is ready")?;
