@@ -3,7 +3,7 @@
 
 /// The metadata key.
 pub const KEY: &str = "kontiki-isolation";
-/// The value that hides open and aborted transactions.
+/// The value that hides open and aborted transactions, which is the default.
 pub const READ_COMMITTED: &str = "read_committed";
-/// The value that selects the log as stored, which is the default.
+/// The value that selects the log as stored.
 pub const READ_UNCOMMITTED: &str = "read_uncommitted";

@@ -81,7 +81,7 @@ impl Client {
         Ok(Self { shared, isolation: Isolation::default(), conversion: Conversion::default() })
     }
 
-    /// Returns a clone whose consumers and group consumers read with this isolation level. The
+    /// Returns a clone whose consumers, fetches and offset lookups have this isolation level. The
     /// default is [`Isolation::ReadCommitted`], which subscriptions always use.
     #[must_use]
     pub fn with_isolation(&self, isolation: Isolation) -> Self {
@@ -91,7 +91,8 @@ impl Client {
     /// Returns a clone that reads every record, message and event as JSON of the version with the
     /// label `version`, using the converters of `subject`. Reads fail if there is no such subject.
     ///
-    /// A value that cannot be converted arrives unchanged, with the reason in
+    /// Workers and processors do not call their handler for a value that cannot be converted, but
+    /// fail with the class `conversion`. Other reads return it unchanged, with the reason in
     /// [`ConsumedRecord::conversion_error`](crate::ConsumedRecord::conversion_error),
     /// [`v1::IncomingMessage::conversion_error`], [`v1::Record::conversion_error`] or
     /// [`v1::Event::conversion_error`].
@@ -111,6 +112,13 @@ impl Client {
     #[must_use]
     pub fn decoding_decimals(&self) -> Self {
         Self { conversion: self.conversion.decoding_decimals(), ..self.clone() }
+    }
+
+    /// Returns the failure of a delivery that has this conversion error. If the client asks for no
+    /// conversion, the error is only a header that the sender has forwarded.
+    pub(crate) fn conversion_failure(&self, error: Option<&str>) -> Option<crate::Failure> {
+        let error = error.filter(|_| self.conversion.is_active())?;
+        Some(crate::Failure::new("conversion", error))
     }
 
     /// Returns the isolation level of this client's consumers.
@@ -198,10 +206,11 @@ impl Client {
         &self.shared.pool
     }
 
-    /// Returns a channel to a node that asks for this client's conversion.
+    /// Returns a channel to a node that asks for this client's conversion and isolation level.
     pub(crate) async fn channel(&self, address: &Arc<str>) -> Result<Channel, Error> {
         let mut channel = self.pool().get(address).await?;
         channel.conversion = self.conversion.clone();
+        channel.isolation = Some(self.isolation);
         Ok(channel)
     }
 

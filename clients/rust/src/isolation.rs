@@ -1,11 +1,9 @@
 //! The isolation level of a client's reads, which is sent as request metadata.
 
-use kontiki_proto::isolation::{KEY, READ_COMMITTED};
+use kontiki_proto::isolation::{KEY, READ_COMMITTED, READ_UNCOMMITTED};
 use kontiki_proto::v1;
-use tonic::Request;
-use tonic::metadata::MetadataValue;
+use tonic::codegen::http::{HeaderMap, HeaderValue};
 
-use crate::client::RetryPolicy;
 use crate::{Client, Error};
 
 /// Determines which records of Kafka transactions consumers read; see [`Client::with_isolation`].
@@ -22,19 +20,21 @@ pub enum Isolation {
 }
 
 impl Isolation {
-    /// Adds this isolation level to a request of the log service.
-    pub(crate) fn apply<T>(self, mut request: Request<T>) -> Request<T> {
-        if self == Self::ReadCommitted {
-            request.metadata_mut().insert(KEY, MetadataValue::from_static(READ_COMMITTED));
-        }
-        request
+    /// Adds this isolation level to the headers of a request. Both levels are named, because the
+    /// default of a node depends on its release.
+    pub(crate) fn apply(self, headers: &mut HeaderMap) {
+        let level = match self {
+            Self::ReadCommitted => READ_COMMITTED,
+            Self::ReadUncommitted => READ_UNCOMMITTED,
+        };
+        headers.insert(KEY, HeaderValue::from_static(level));
     }
 }
 
 impl Client {
     /// Looks up offsets as this client's consumers see them. With [`Isolation::ReadCommitted`], a
-    /// partition ends at its last stable offset, whereas [`Admin::list_offsets`](crate::Admin)
-    /// returns the high watermark. Partitions fail individually, so check every result.
+    /// partition ends at its last stable offset, and otherwise at its high watermark. Partitions
+    /// fail individually, so check every result.
     ///
     /// # Errors
     /// Returns the node's error if the request is rejected, and UNAVAILABLE or UNKNOWN if no node
@@ -43,10 +43,20 @@ impl Client {
         &self,
         request: v1::ListOffsetsRequest,
     ) -> Result<v1::ListOffsetsResponse, Error> {
-        self.call(RetryPolicy::Always)
-            .custom(request, |channel, request| async move {
-                self.log(channel).list_offsets(self.isolation().apply(request)).await
-            })
-            .await
+        self.admin().list_offsets(request).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn neither_level_is_left_to_the_default_of_the_node() {
+        let mut headers = HeaderMap::new();
+        Isolation::default().apply(&mut headers);
+        assert_eq!(headers[KEY], "read_committed");
+        Isolation::ReadUncommitted.apply(&mut headers);
+        assert_eq!(headers[KEY], "read_uncommitted");
     }
 }

@@ -17,9 +17,9 @@ use tonic::body::Body;
 use tonic::codegen::{Service, http};
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 
-use crate::Error;
 use crate::connection::Connection;
 use crate::conversion::Conversion;
+use crate::{Error, Isolation};
 
 /// Time after which a token file is read again.
 const TOKEN_CACHE_TTL: Duration = Duration::from_secs(10);
@@ -230,6 +230,7 @@ impl Security {
             connection,
             credentials: self.credentials.clone(),
             conversion: Conversion::default(),
+            isolation: None,
         }
     }
 }
@@ -294,6 +295,8 @@ pub(crate) struct Channel {
     pub(crate) connection: Arc<Connection>,
     credentials: Credentials,
     pub(crate) conversion: Conversion,
+    /// `None` for the streams that read no records.
+    pub(crate) isolation: Option<Isolation>,
 }
 
 impl fmt::Debug for Channel {
@@ -316,6 +319,9 @@ impl Service<http::Request<Body>> for Channel {
             request.headers_mut().insert(http::header::AUTHORIZATION, value);
         }
         self.conversion.apply(request.headers_mut());
+        if let Some(isolation) = self.isolation {
+            isolation.apply(request.headers_mut());
+        }
         let open_call = self.connection.begin_call();
         let response = Service::call(&mut self.transport, request);
         Box::pin(async move {

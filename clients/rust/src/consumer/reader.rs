@@ -146,7 +146,7 @@ impl Reader {
         let mut log = self.client.log(channel);
         let to_error = |status: tonic::Status| Error::from_status(&status, &self.address);
         let request = tonic::Request::new(ReceiverStream::new(outgoing));
-        let opening = log.fetch_stream(self.client.isolation().apply(request));
+        let opening = log.fetch_stream(request);
         let timeout = std::time::Duration::from_millis(self.client.options().request_timeout_ms);
         let opened = tokio::time::timeout(timeout, opening).await.map_err(|_| {
             let ms = timeout.as_millis();

@@ -24,7 +24,7 @@ pub(super) fn from_field(field: i32) -> Result<Option<Isolation>, Error> {
 }
 
 pub(super) fn from_metadata(metadata: &MetadataMap) -> Result<Isolation, Error> {
-    let Some(value) = metadata.get(KEY) else { return Ok(Isolation::Uncommitted) };
+    let Some(value) = metadata.get(KEY) else { return Ok(Isolation::Filtered) };
     match value.to_str() {
         Ok(READ_COMMITTED) => Ok(Isolation::Filtered),
         Ok(READ_UNCOMMITTED) => Ok(Isolation::Uncommitted),
@@ -41,13 +41,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_default_is_the_log_as_stored_and_an_unknown_level_is_refused() {
+    fn the_default_is_read_committed_and_an_unknown_level_is_refused() {
         let parse_value = |value: &str| {
             let mut metadata = MetadataMap::new();
             metadata.insert("kontiki-isolation", value.parse().expect("a header value"));
             parse(0, &metadata)
         };
-        assert_eq!(parse(0, &MetadataMap::new()), Ok(Isolation::Uncommitted));
+        assert_eq!(parse(0, &MetadataMap::new()), Ok(Isolation::Filtered));
         assert_eq!(parse_value("read_uncommitted"), Ok(Isolation::Uncommitted));
         assert_eq!(parse_value("read_committed"), Ok(Isolation::Filtered));
         let detail = parse_value("committed").expect_err("an unknown level").detail;
@@ -57,6 +57,7 @@ mod tests {
     #[test]
     fn the_field_takes_precedence_over_the_metadata() {
         let mut metadata = MetadataMap::new();
+        metadata.insert(KEY, READ_UNCOMMITTED.parse().expect("a header value"));
         assert_eq!(parse(IsolationLevel::ReadCommitted.into(), &metadata), Ok(Isolation::Filtered));
         metadata.insert(KEY, READ_COMMITTED.parse().expect("a header value"));
         let uncommitted = IsolationLevel::ReadUncommitted.into();
