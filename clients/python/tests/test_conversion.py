@@ -114,7 +114,8 @@ def events(client, name, value):
     return read
 
 
-READERS = [consumer, receive, worker, serve, lookups, events]
+HANDLERS = [worker, serve]
+READERS = [consumer, receive, *HANDLERS, lookups, events]
 
 
 @pytest.mark.parametrize("reader", READERS)
@@ -122,9 +123,30 @@ def test_a_reader_gets_its_version_or_the_stored_bytes(client, name, subject, re
     read = reader(client, name, OLD)
     value, error = read(Conversion(subject, "2.0"))
     assert (json.loads(value), error) == (CONVERTED, None)
-    value, error = read(Conversion(subject, "3.0"))
-    assert value == OLD and error.startswith(MISSING)
+    if reader not in HANDLERS:
+        value, error = read(Conversion(subject, "3.0"))
+        assert value == OLD and error.startswith(MISSING)
     assert read(None) == (OLD, None)
+
+
+@pytest.mark.parametrize("kind", ["worker", "serve"])
+def test_a_worker_fails_a_message_that_was_not_converted(client, name, subject, kind):
+    client.create_queue(f"{name}-dead")
+    client.create_queue(name, settings={"attempts_max": 1, "dead_letter": f"{name}-dead"})
+    client.send(name, OLD)
+    handled = []
+    with getattr(client, kind)(name, handled.append, convert=Conversion(subject, "3.0")):
+        [dead] = client.receive(f"{name}-dead", wait=30)
+    assert not handled and dead.body == OLD
+    assert MISSING in dead.header("kontiki.dlq.error").decode()
+
+
+def test_a_worker_without_a_conversion_ignores_a_forwarded_error(client, name):
+    client.create_queue(name)
+    client.send(name, kontiki.OutgoingMessage(OLD, headers={"kontiki-convert-error": MISSING}))
+    handled = SimpleQueue()
+    with client.worker(name, handled.put):
+        assert handled.get(timeout=60).body == OLD
 
 
 @pytest.mark.parametrize("reader", READERS)

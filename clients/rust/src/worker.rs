@@ -188,6 +188,9 @@ impl Client {
     /// minute, a worker holds only one message that is on its last attempt, so that one that
     /// crashes the process does not make dead letters of the others.
     ///
+    /// A message that a [converting](Client::converting) client could not convert never reaches the
+    /// handler. Its delivery fails with the class `conversion`.
+    ///
     /// # Errors
     /// Returns INVALID if an option is out of range, and NOT_FOUND if the queue does not exist or
     /// is deleted.
@@ -334,7 +337,15 @@ impl Worker<'_> {
                 retry_delay: self.retry_delay(),
                 verdicts: self.verdicts.clone(),
             };
-            let started = catch_unwind(AssertUnwindSafe(|| work(message)));
+            let started = match self.client.conversion_failure(message.conversion_error()) {
+                Some(failure) => {
+                    let (queue, id, error) = (self.queue, &message.message_id, &failure.error);
+                    tracing::warn!(%queue, id, error, "conversion failed; releasing the message");
+                    Err(failure)
+                }
+                None => catch_unwind(AssertUnwindSafe(|| work(message)))
+                    .map_err(|panic| panic_failure(&*panic)),
+            };
             self.scheduler.on_started(self.tasks.spawn(task.run(started)).id(), group);
         }
     }
@@ -398,10 +409,7 @@ struct MessageTask {
 impl MessageTask {
     /// Awaits the handler and passes its verdict to the task that settles messages. Returns whether
     /// the next message of the FIFO group may start.
-    async fn run<F: Future<Output = Verdict>>(
-        self,
-        started: Result<F, Box<dyn Any + Send>>,
-    ) -> bool {
+    async fn run<F: Future<Output = Verdict>>(self, started: Result<F, Failure>) -> bool {
         let Self { client, receipt, reply_to, retry_delay, verdicts } = self;
         let (action, replied) = match await_verdict(started).await {
             Verdict::Acknowledge => (SettleAction::Acknowledge, false),
@@ -450,12 +458,10 @@ async fn await_receive(
 }
 
 /// Awaits the handler's verdict, and converts a panic to a retry.
-async fn await_verdict<F: Future<Output = Verdict>>(
-    started: Result<F, Box<dyn Any + Send>>,
-) -> Verdict {
+async fn await_verdict<F: Future<Output = Verdict>>(started: Result<F, Failure>) -> Verdict {
     let result = match started {
         Ok(handler) => AssertUnwindSafe(handler).catch_unwind().await,
-        Err(panic) => Err(panic),
+        Err(failure) => return Verdict::RetryBecause(failure),
     };
     result.unwrap_or_else(|panic| Verdict::RetryBecause(panic_failure(&*panic)))
 }

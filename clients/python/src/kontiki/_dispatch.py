@@ -241,6 +241,11 @@ class BaseWorker(ABC):
             logger.warning("failed to release the messages of %r: %s", self._queue, error)
 
     async def _handle(self, message: Message) -> None:
+        # Without a conversion, the error is only a header that the sender has forwarded.
+        if self._convert is not None and (problem := message.convert_error) is not None:
+            logger.warning("failed to convert %s of %r: %s", message.id, self._queue, problem)
+            await self._calls.release(message, error=problem, error_class="conversion")
+            return
         try:
             await (self._respond if self._replies else self._call_handler)(message)
         except Interrupted:

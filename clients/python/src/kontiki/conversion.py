@@ -12,7 +12,8 @@ Metadata = tuple[tuple[str, str], ...]
 class Conversion:
     """The form in which a reader wants its values. Pass it as `convert`.
 
-    A value that cannot be converted arrives unchanged, with the reason in `convert_error`.
+    A worker fails the delivery of a value that cannot be converted. Other reads return it
+    unchanged, with the reason in `convert_error`.
 
     Attributes:
         subject: The subject whose converters apply.

@@ -202,6 +202,9 @@ impl QueueProcessor {
         let receipt = message.receipt.clone();
         // Boxed to keep the futures of all callers small.
         let work = Box::pin(async {
+            if let Some(failure) = self.client.conversion_failure(message.conversion_error()) {
+                return Err(failure);
+            }
             let unit = handler(message, self.client.unit()).await?;
             let (unit, input_only) = self.add_input(unit, &receipt)?;
             Ok::<_, Failure>(step::commit(&unit, &input_only).await)

@@ -3,7 +3,10 @@
 use std::fs::{self, File};
 use std::process::Output;
 
-use kontiki_client::{Client, ConsumerOptions, NewRecord, Options, Position, ProducerOptions, v1};
+use kontiki_client::{
+    Client, ConsumerOptions, NewRecord, Options, Position, ProducerOptions, Verdict, WorkerOptions,
+    v1,
+};
 use kontiki_it::{Cluster, LaunchConfig};
 use serde_json::{Value, json};
 
@@ -227,6 +230,32 @@ async fn every_reader_gets_its_version_or_the_reason() {
         let peeked = client.admin().peek(request).await.unwrap().messages.remove(1);
         assert_eq!(peeked.message.unwrap().conversion_error().is_some(), has_error);
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn handlers_get_only_converted_messages() {
+    let cluster = Cluster::launch("schema-handlers", 1, LaunchConfig::default()).await;
+    register_notes(&cluster);
+    for queue in ["worked", "processed"] {
+        run(&cluster, &format!("queue create {queue}"), "");
+        run(&cluster, &format!("queue send {queue}"), r#"{"version":"0.9"}"#);
+        run(&cluster, &format!("queue send {queue}"), "{}");
+    }
+    let converting = client(&cluster).converting("notes", "2.0");
+    let (stop, stopped) = tokio::sync::watch::channel(false);
+    let work = |message: v1::IncomingMessage| {
+        stop.send_replace(true);
+        let is_converted = message.conversion_error().is_none();
+        std::future::ready(if is_converted { Verdict::Acknowledge } else { Verdict::Reject })
+    };
+    let options = WorkerOptions { concurrency: 1, ..WorkerOptions::default() };
+    let summary = Box::pin(converting.work("worked", options, stopped, work)).await.unwrap();
+    let has_retried = summary.retried > 0;
+    assert_eq!((summary.acknowledged, summary.rejected, has_retried), (1, 0, true), "{summary:?}");
+
+    let processor = converting.queue_processor("processed", WorkerOptions::default()).unwrap();
+    let step = Box::pin(processor.step(|_, unit| std::future::ready(Ok(unit)))).await.unwrap();
+    assert!(format!("{step:?}").contains("No converter found from 0.9 to 2.0"), "{step:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
