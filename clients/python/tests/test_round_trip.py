@@ -99,6 +99,12 @@ def test_events_and_snapshots_load_with_their_classes(client, store, kind, value
         (float, 2**53 + 1),
         (dict, {7: 1, "7": 2}),
         (Stamped, Stamped()),
+        (list, [Debit(1)]),
+        (list[dict], [Booked("a", Debit(1))]),
+        (list[dict], [{"price": Decimal("1.50")}]),
+        (dict[str, Any], {"on": date(2030, 1, 2)}),
+        (dict, {7: 1}),
+        (Any, Side.LEFT),
     ],
 )
 def test_an_event_that_would_load_as_another_value_is_refused(kind, value):
@@ -118,10 +124,9 @@ def test_an_event_that_would_load_as_another_value_is_refused(kind, value):
         (dict[str, Decimal | None], {"a": "1.50"}, {"a": Decimal("1.50")}),
         (str, UUID(int=1), str(UUID(int=1))),
         (Side, 1, Side.LEFT),
-        (list, [Debit(1)], [{"amount": 1}]),
-        (list[dict], [Booked("a", Debit(1))], [{"id": "a", "entry": {"amount": 1}}]),
+        (dict[str, list[str]], {7: [Decimal(1)]}, {"7": ["1"]}),
+        (dict, {"a": (1, "b")}, {"a": [1, "b"]}),
         (Credit, {"amount": 1}, Credit(1)),
-        (list[dict], [{"price": Decimal("1.50")}], [{"price": "1.50"}]),
     ],
 )
 def test_a_harmless_conversion_is_accepted(kind, value, loaded):

@@ -9,12 +9,11 @@ import json
 import types
 import typing
 from collections import OrderedDict
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from datetime import datetime
 from enum import Enum
 from typing import Any, NamedTuple
 
-from kontiki._connection import logger
 from kontiki.cqrs import _json, _types
 from kontiki.errors import InvalidError
 
@@ -30,7 +29,8 @@ def encode(value: object, kind: Any = Any, *, exact: bool = False) -> bytes:  # 
         exact: Also refuse conversions such as from a tuple to a list, which `_structure` omits.
             An event can allow these, because `apply` only ever sees its decoded copy.
     """
-    root = _Place(type(value).__name__, _union_members(kind), "")
+    is_open = kind is not Any and _is_open(kind)
+    root = _Place(type(value).__name__, _union_members(kind), "", is_open)
     tagged: set[type] = set()
     problem = ""
     while True:
@@ -74,11 +74,11 @@ class _Place(NamedTuple):
     choices: tuple[Any, ...]
     # The enclosing field, as "Class.name"; empty outside any dataclass.
     field: str
-    # Whether this is a whole field that is annotated as `Any` or `object`.
-    is_any: bool = False
+    # Whether the enclosing annotation leaves a class open, as `Any` and a plain `dict` do.
+    is_open: bool
 
     def item(self, key: object) -> "_Place":
-        return _Place(f"{self.path}[{key!r}]", self.choices, self.field)
+        return self._replace(path=f"{self.path}[{key!r}]")
 
 
 class _Comparison:
@@ -122,13 +122,6 @@ class _Comparison:
         )
         if is_plain and not at.field and kind not in at.choices:
             loaded = _json.convert(loaded, kind, at.path)
-        needs_class = self._exact or at.is_any or any(map(_types.is_record, at.choices))
-        needs_class |= _types.is_model(kind)
-        if isinstance(loaded, dict) and not needs_class and set(loaded) == set(_types.fields(kind)):
-            _warn_once(at.field, kind.__name__, "dict")
-            for name, member in loaded.items():
-                yield from self.compare(getattr(value, name), member, at.item(name))
-            return
         if type(loaded) is not kind:
             self.ambiguous.add(kind)
             yield _changed(value, loaded, at)
@@ -155,9 +148,8 @@ class _Comparison:
 
     def _fields(self, members: dict[str, object], loaded: object, at: _Place) -> Iterator[str]:
         kind: type = type(loaded)
-        for name, choices in _choices(kind).items():
-            is_any = _types.annotations(kind)[name] in (Any, object, Any | None, object | None)
-            place = _Place(f"{at.path}.{name}", choices, f"{kind.__name__}.{name}", is_any)
+        for name, (choices, is_open) in _field_annotations(kind).items():
+            place = _Place(f"{at.path}.{name}", choices, f"{kind.__name__}.{name}", is_open)
             if not hasattr(loaded, name):
                 yield f"{place.path} would not be loaded: remove init=False"
             elif name in members:
@@ -193,9 +185,8 @@ class _Comparison:
             return value == loaded
         if _types.is_record(loaded):
             return not any(_also_fits(loaded, other) for other in at.choices)
-        if at.field and type(loaded) in (str, int) and value != loaded:
-            _warn_once(at.field, type(value).__name__, type(loaded).__name__)
-        return True
+        # Only an annotation can ask for the JSON form, such as the text of a `Decimal`.
+        return not (at.is_open and type(loaded) in (str, int, float, bool) and value != loaded)
 
 
 def _changed(value: object, loaded: object, at: _Place) -> str:
@@ -207,9 +198,15 @@ def _changed(value: object, loaded: object, at: _Place) -> str:
     )
 
 
-@functools.lru_cache(maxsize=1024)
-def _warn_once(field: str, stored: str, loaded: str) -> None:
-    logger.warning("a %s in %s loads as %s: annotate its class to keep it", stored, field, loaded)
+def _is_open(kind: object) -> bool:
+    """Whether a part of an annotation may load any JSON as it is."""
+    kind = _types.unwrap(kind)
+    if arguments := typing.get_args(kind):
+        return any(map(_is_open, arguments))
+    kind = typing.get_origin(kind) or kind
+    if kind is Any or kind is object:
+        return True
+    return isinstance(kind, type) and issubclass(kind, Collection) and not issubclass(kind, str)
 
 
 def _also_fits(value: object, other: type) -> bool:
@@ -227,9 +224,10 @@ def _also_fits(value: object, other: type) -> bool:
 
 
 @functools.cache
-def _choices(kind: type) -> dict[str, tuple[Any, ...]]:
+def _field_annotations(kind: type) -> dict[str, tuple[tuple[Any, ...], bool]]:
+    """Returns the `choices` and `is_open` of each field's place."""
     hints = _types.annotations(kind)
-    return {name: _union_members(hints[name]) for name in _types.fields(kind)}
+    return {it: (_union_members(hints[it]), _is_open(hints[it])) for it in _types.fields(kind)}
 
 
 def _union_members(kind: object, seen: tuple[object, ...] = ()) -> tuple[Any, ...]:
