@@ -90,7 +90,8 @@ pub enum JsonForm {
     /// As `Standard`, but an Avro decimal is a string such as `"12.30"`.
     DecimalStrings,
     /// For people and filters: decimals and 64-bit integers are numbers, which some parsers round,
-    /// and Protobuf fields without presence appear even if they have their default value.
+    /// and Protobuf fields without presence appear even if they have their default value. Unlike
+    /// the other forms, it never names the branch of a union or the type of a message.
     Readable,
 }
 
@@ -146,6 +147,20 @@ impl Output {
         self.item();
         self.string(name);
         self.text.push(b':');
+    }
+
+    /// The text so far.
+    pub(crate) fn text(&self) -> &[u8] {
+        &self.text
+    }
+
+    /// Turns the value that begins at `start` into the only member of an object.
+    pub(crate) fn wrap(&mut self, start: usize, name: &str) {
+        let value = self.text.split_off(start);
+        self.raw('{');
+        self.key(name);
+        self.text.extend(value);
+        self.raw('}');
     }
 
     pub(crate) fn check_size(&self) -> Result<(), Violation> {

@@ -161,7 +161,17 @@ impl Protobuf {
                  {DECODED_BYTES_MAX}; decode it in the client"
             )));
         }
-        json::convert(descriptor, message, form)
+        let json = json::convert(descriptor, message, form)?;
+        let is_first = self.file.messages().next().as_ref() == Some(descriptor);
+        if form == JsonForm::Readable || is_first {
+            return Ok(json);
+        }
+        // The encoder would take such a value for the first message.
+        let fits_first =
+            Source::parse(json.as_bytes()).is_ok_and(|source| self.encode(&source, None).is_ok());
+        let Some(members) = json.strip_prefix('{').filter(|_| fits_first) else { return Ok(json) };
+        let (name, comma) = (descriptor.full_name(), if members == "}" { "" } else { "," });
+        Ok(format!(r#"{{"{}":"{name}"{comma}{members}"#, encode::TYPE_MEMBER))
     }
 
     /// Returns the message indexes and the message.

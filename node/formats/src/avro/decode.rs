@@ -1,11 +1,13 @@
 //! Reads Avro's binary encoding, to validate it or to write it as JSON.
 //!
-//! Validation of valid data does not allocate. In the JSON, a union is the value of its branch, and
-//! bytes are base64. So are decimals, in the standard form.
+//! Validation of valid data does not allocate. In the JSON, bytes are base64. So are decimals, in
+//! the standard form. A union is the value of its branch, or `{"TYPE": value}` if the encoder would
+//! assign that value to another branch.
 
 use super::decimal::Decimals;
-use super::types::{Id, Primitive, Type, Types};
-use crate::binary::{Input, Output, deeper, utf8, violation, within};
+use super::encode::Probe;
+use super::types::{Id, Primitive, Type, Types, Union};
+use crate::binary::{Input, JsonForm, Output, deeper, utf8, violation, within};
 use crate::decimal;
 use crate::error::Violation;
 
@@ -21,7 +23,8 @@ pub(super) fn read(
     decimals: Option<&Decimals>,
 ) -> Result<(), Violation> {
     let values_left = payload.len().saturating_mul(VALUES_PER_BYTE).saturating_add(VALUES_BASE);
-    let mut decoder = Decoder { types, input: Input(payload), output, decimals, values_left };
+    let (input, probe) = (Input(payload), Probe::new(types, decimals));
+    let mut decoder = Decoder { types, input, output, decimals, probe, values_left };
     decoder.value(root, 0)?;
     match decoder.input.0.len() {
         0 => Ok(()),
@@ -34,6 +37,7 @@ struct Decoder<'a> {
     input: Input<'a>,
     output: Option<&'a mut Output>,
     decimals: Option<&'a Decimals>,
+    probe: Probe<'a>,
     values_left: usize,
 }
 
@@ -62,10 +66,7 @@ impl<'a> Decoder<'a> {
                 self.blocks(*item, true, deeper(depth)?)?;
                 self.write(|json| json.raw('}'))
             }
-            Type::Union(union) => {
-                let branch = self.choice(&union.branches, "a branch of the union")?;
-                self.value(*branch, depth)
-            }
+            Type::Union(union) => self.union(union, depth),
             Type::Record(_, record) => {
                 let depth = deeper(depth)?;
                 self.write(|json| json.raw('{'))?;
@@ -84,6 +85,19 @@ impl<'a> Decoder<'a> {
                 self.binary(id, bytes)
             }
         }
+    }
+
+    fn union(&mut self, union: &'a Union, depth: usize) -> Result<(), Violation> {
+        let branch = *self.choice(&union.branches, "a branch of the union")?;
+        let start = self.output.as_ref().map_or(0, |output| output.text().len());
+        self.value(branch, depth)?;
+        let Some(output) = &mut self.output else { return Ok(()) };
+        if output.form != JsonForm::Readable
+            && self.probe.is_ambiguous(union, branch, output.text(), start)
+        {
+            output.wrap(start, self.types[branch].label());
+        }
+        output.check_size()
     }
 
     fn binary(&mut self, id: Id, bytes: &[u8]) -> Result<(), Violation> {

@@ -19,10 +19,67 @@ pub(super) fn write(
     root: Id,
     source: &Source,
 ) -> Result<Vec<u8>, Violation> {
-    let steps_left = STEPS_MAX.min(STEPS_BASE + STEPS_PER_BYTE * source.size());
+    let steps_left = steps_for(source.size());
     let mut encoder = Encoder { types, decimals, bytes: Vec::new(), steps_left, is_default: false };
     encoder.value(root, source.root(), 0)?;
     Ok(encoder.bytes)
+}
+
+fn steps_for(json_bytes: usize) -> usize {
+    STEPS_MAX.min(STEPS_BASE + STEPS_PER_BYTE * json_bytes)
+}
+
+/// Tests the values of unions in one decoded value against the encoder.
+pub(super) struct Probe<'a> {
+    types: &'a Types,
+    decimals: &'a Decimals,
+    steps_used: usize,
+}
+
+impl<'a> Probe<'a> {
+    /// Without `decimals`, the JSON has them as bytes.
+    pub(super) fn new(types: &'a Types, decimals: Option<&'a Decimals>) -> Self {
+        static NONE: Decimals = Decimals::new();
+        Self { types, decimals: decimals.unwrap_or(&NONE), steps_used: 0 }
+    }
+
+    /// Whether the value of `branch`, which is `json` from `start` on, needs the name of its branch
+    /// to be encoded as the same value. At a limit the result is true, since a name is always safe.
+    pub(super) fn is_ambiguous(
+        &mut self,
+        union: &Union,
+        branch: Id,
+        json: &[u8],
+        start: usize,
+    ) -> bool {
+        let value = &json[start..];
+        let kinds = union.branches.len() - usize::from(union.by_label.contains_key("null"));
+        // This spares optional fields, which are the most common unions, from being parsed.
+        if value == b"null" || (kinds == 1 && !starts_with_label(union, value)) {
+            return false;
+        }
+        let steps = steps_for(json.len()).saturating_sub(self.steps_used);
+        let (types, decimals, bytes) = (self.types, self.decimals, Vec::new());
+        let mut encoder = Encoder { types, decimals, bytes, steps_left: steps, is_default: false };
+        let is_ambiguous = encoder.prefers_another(union, branch, value).unwrap_or(true);
+        self.steps_used += steps - encoder.steps_left;
+        is_ambiguous
+    }
+}
+
+/// Whether JSON is an object whose first member has the name of a branch.
+fn starts_with_label(union: &Union, json: &[u8]) -> bool {
+    let name = json.strip_prefix(b"{\"").and_then(|rest| rest.split(|byte| *byte == b'"').next());
+    name.and_then(|name| str::from_utf8(name).ok())
+        .is_some_and(|it| union.by_label.contains_key(it))
+}
+
+/// One way to write a value as a union.
+struct Attempt<'a> {
+    index: usize,
+    item: Item<'a>,
+    /// Whether `item` was the content of `{"TYPE": value}`.
+    is_named: bool,
 }
 
 struct Encoder<'a> {
@@ -157,40 +214,74 @@ impl Encoder<'_> {
         result
     }
 
-    /// Writes the best branch that accepts the value, or else the branch that `{"TYPE": value}`
-    /// names, as in Avro's JSON encoding.
-    fn union(&mut self, union: &Union, item: Item<'_>, depth: usize) -> Result<(), Violation> {
+    /// Returns the branch that `{"TYPE": value}` names, as in Avro's JSON encoding, and then those
+    /// that may accept the whole value, best first.
+    fn attempts<'s>(
+        &mut self,
+        union: &Union,
+        item: Item<'s>,
+    ) -> Result<Vec<Attempt<'s>>, Violation> {
         self.charge(union.branches.len())?;
         let branches = || union.branches.iter().copied().enumerate();
-        let mut attempts: Vec<_> = branches()
-            .filter_map(|(index, id)| Some((self.rank(id, item)?, index, item)))
-            .collect();
-        // A default belongs to the first branch that accepts it.
-        if !self.is_default {
-            attempts.sort_by_key(|(rank, ..)| *rank);
-        }
+        let ranked = |(index, id)| {
+            Some((Some(self.rank(id, item)?), Attempt { index, item, is_named: false }))
+        };
+        let mut attempts: Vec<_> = branches().filter_map(ranked).collect();
         let members = item.is_object().then(|| item.members()).transpose()?;
         if let Some((name, inner)) =
             members.filter(|all| all.len() == 1).and_then(|mut all| all.pop_first())
         {
             let named = branches().find(|(_, id)| self.types[*id].label() == name);
-            attempts.extend(named.map(|(index, _)| (0, index, inner)));
+            let named = named.map(|(index, _)| Attempt { index, item: inner, is_named: true });
+            attempts.extend(named.map(|attempt| (None, attempt)));
         }
-        let (start, mut closest) = (self.bytes.len(), None::<Violation>);
-        for (_, index, item) in attempts {
+        // A default belongs to the first branch that accepts it.
+        if !self.is_default {
+            attempts.sort_by_key(|(rank, _)| *rank);
+        }
+        Ok(attempts.into_iter().map(|(_, attempt)| attempt).collect())
+    }
+
+    /// Whether an attempt succeeds before the one that writes all of `json` as `branch`.
+    fn prefers_another(
+        &mut self,
+        union: &Union,
+        branch: Id,
+        json: &[u8],
+    ) -> Result<bool, Violation> {
+        self.charge(json.len() / 4)?;
+        let source = Source::parse(json)?;
+        for Attempt { index, item, is_named } in self.attempts(union, source.root())? {
+            if union.branches[index] == branch && !is_named {
+                break;
+            }
+            if self.value(union.branches[index], item, 0).is_ok() {
+                return Ok(true);
+            }
+            self.charge(1)?;
+            self.bytes.clear();
+        }
+        Ok(false)
+    }
+
+    /// Writes the first of the `attempts` that succeeds.
+    fn union(&mut self, union: &Union, item: Item<'_>, depth: usize) -> Result<(), Violation> {
+        let (start, mut closest) = (self.bytes.len(), None::<((usize, bool), Violation)>);
+        for Attempt { index, item, is_named } in self.attempts(union, item)? {
             self.count(index);
             let Err(failure) = self.value(union.branches[index], item, depth) else {
                 return Ok(());
             };
             self.charge(1)?;
             self.bytes.truncate(start);
-            let level = |it: &Violation| it.path.matches('/').count();
-            closest = closest.filter(|it| level(it) > level(&failure)).or(Some(failure));
+            let closeness = (failure.path.matches('/').count(), is_named);
+            closest = closest.filter(|(best, _)| *best > closeness).or(Some((closeness, failure)));
         }
-        Err(closest.unwrap_or_else(|| {
-            let labels: Vec<_> = branches().map(|(_, id)| self.types[id].label()).collect();
-            item.mismatch(&labels.join(" or "))
-        }))
+        if let Some((_, failure)) = closest {
+            return Err(failure);
+        }
+        let labels: Vec<_> = union.branches.iter().map(|id| self.types[*id].label()).collect();
+        Err(item.mismatch(&labels.join(" or ")))
     }
 
     /// Orders the branches that may accept a value: those that keep it unchanged come first.

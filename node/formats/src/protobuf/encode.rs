@@ -13,13 +13,24 @@ use crate::error::Violation;
 use crate::source::{Item, Source};
 use crate::value::Token;
 
+/// The member of the outermost object that names its message, as in the JSON of an `Any`.
+pub(super) const TYPE_MEMBER: &str = "@type";
+
 /// Returns the message indexes of Confluent's frame, and the message after them.
 pub(super) fn write(
     file: &FileDescriptor,
     name: Option<&str>,
     source: &Source,
 ) -> Result<Vec<u8>, Violation> {
-    let descriptor = select(file, name)?;
+    let root = source.root();
+    let members = root.is_object().then(|| root.members()).transpose()?;
+    let declared = members.and_then(|mut members| members.remove(TYPE_MEMBER));
+    let declared = declared.map(Item::string).transpose().map_err(|it| within(TYPE_MEMBER, it))?;
+    let descriptor = select(file, name.or(declared))?;
+    if declared.is_some() && select(file, declared)? != descriptor {
+        let expected = violation(format_args!("expected {:?}", descriptor.full_name()));
+        return Err(within(TYPE_MEMBER, expected));
+    }
     // A path alternates between a field number of the file's descriptor and an index.
     let indexes: Vec<i32> = descriptor.path().iter().skip(1).step_by(2).copied().collect();
     let mut bytes = Vec::new();
@@ -29,7 +40,7 @@ pub(super) fn write(
     for index in indexes {
         write_zigzag(&mut bytes, index.into());
     }
-    message(&descriptor, source.root(), 0)?.encode(&mut bytes).map_err(violation)?;
+    message(&descriptor, root, 0)?.encode(&mut bytes).map_err(violation)?;
     Ok(bytes)
 }
 
@@ -58,7 +69,8 @@ fn message(
         }
         return Ok(message);
     }
-    for (name, member) in item.members()? {
+    let is_field = |name: &str| depth > 1 || name != TYPE_MEMBER;
+    for (name, member) in item.members()?.into_iter().filter(|(name, _)| is_field(name)) {
         set(&mut message, descriptor, (name, member), depth).map_err(|it| within(name, it))?;
     }
     Ok(message)

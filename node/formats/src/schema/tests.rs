@@ -83,6 +83,46 @@ fn the_reference_implementation_reads_encoded_avro() {
 }
 
 #[test]
+fn a_union_names_its_branch_only_if_the_encoder_would_choose_another() {
+    let record = |name: &str, field: &str| {
+        let fields = format!(r#"[{{"name":"{field}","type":"int"}}]"#);
+        format!(r#"{{"type":"record","name":"{name}","fields":{fields}}}"#)
+    };
+    let records = [record("A", "x"), record("n.B", "x"), record("C", "y")].join(",");
+    let symbols = r#""string",{"type":"enum","name":"E","symbols":["X"]},"bytes""#;
+    let map = r#""null","int","long",{"type":"map","values":"int"}"#;
+    for (branches, values) in [
+        (records.as_str(), [r#"{"x":1}"#, r#"{"n.B":{"x":1}}"#, r#"{"y":1}"#]),
+        (symbols, [r#""X""#, r#"{"E":"X"}"#, r#"{"bytes":"AQ=="}"#]),
+        (r#""int","float","double""#, [r#"{"double":1}"#, "1.5", r#"{"float":1.5}"#]),
+        (map, ["null", r#"{"long":5}"#, "9007199254740993"]),
+        (map, ["5", r#"{"map":{"long":5}}"#, r#"{"long":5,"other":6}"#]),
+        (r#""null",{"type":"map","values":"null"}"#, ["null", r#"{"map":{"null":null}}"#, "{}"]),
+    ] {
+        let list = schema(Format::Avro, &format!(r#"{{"type":"array","items":[{branches}]}}"#));
+        let json = format!("[{}]", values.join(","));
+        let bytes = list.encode(7, json.as_bytes(), None).unwrap();
+        for form in [JsonForm::Standard, JsonForm::DecimalStrings] {
+            assert_eq!(list.to_json_as(&bytes[5..], form).unwrap(), json);
+        }
+    }
+}
+
+#[test]
+fn a_message_names_its_type_only_if_it_fits_the_first() {
+    let text = r#"syntax = "proto3"; package p;
+        message A { int32 x = 1; } message B { int32 x = 2; int32 y = 3; }"#;
+    let events = schema(Format::Protobuf, text);
+    for json in [r#"{"x":1}"#, r#"{"@type":"p.B","x":1}"#, r#"{"@type":"p.B"}"#] {
+        let bytes = events.encode(7, json.as_bytes(), None).unwrap();
+        assert_eq!(events.to_json(&bytes[5..]).unwrap(), json);
+    }
+    let bytes = events.encode(7, br#"{"@type":"p.B","y":1}"#, Some("B")).unwrap();
+    assert_eq!(events.to_json(&bytes[5..]).unwrap(), r#"{"y":1}"#);
+    assert_eq!(events.encode(7, br#"{"@type":"p.B"}"#, Some("A")).unwrap_err().path, "/@type");
+}
+
+#[test]
 fn ambiguous_unions_and_endless_defaults_are_bounded() {
     let unions = r#"{"type":"record","name":"A","fields":[{"name":"x","type":["A",
         {"type":"record","name":"B","fields":[{"name":"x","type":["A","B"]}]}]}]}"#;
