@@ -219,7 +219,7 @@ async def test_a_task_that_the_reader_starts_commits_for_it(aio, name, wrap):
         await consumer.commit()
 
     await fill(aio, name, 3)
-    async with aio.consumer(name, assign=[(name, 0)], auto_commit=False) as consumer:
+    async with aio.consumer(name, assign=[(name, 0)], explicit_commit=True) as consumer:
         for offset in range(3):
             assert (await consumer.poll(max_records=1))[0].offset == offset
             await wrap(store())

@@ -257,7 +257,7 @@ async def test_commits_notice_those_of_other_clients(
             (8, {(name, 0): 5}, 5),
             (8, {(name, 0): 5}, 5),
             (0, records[4], 5),
-            (20, None, 20),
+            (20, None if is_explicit or either is client else records, 20),
         ]:
             move(client, name, moved)
             await done(consumer.commit(processed))

@@ -12,6 +12,7 @@ from typing import Any
 from kontiki import _codes
 from kontiki._connection import BaseConnection, logger
 from kontiki._fetcher import Fetcher, Start, Target
+from kontiki._last_poll import LastPoll
 from kontiki._membership import (
     FixedAssignment,
     Membership,
@@ -81,6 +82,7 @@ class BaseConsumer(ABC):
         topics = {*options.topics, *(topic for topic, _ in options.assign)}
         metadata = metadata_of(options.convert)
         self._fetcher = Fetcher(connection, options.group, topics, metadata)
+        self._last_poll = LastPoll(self._fetcher, options.explicit_commit)
         self._stopped = threading.Event()
         self._is_open = self._is_closed = self._is_in_callback = False
         # Whether this is the group's first start with "latest", and the ends are not yet known.
@@ -132,6 +134,14 @@ class BaseConsumer(ABC):
     def stop(self) -> None:
         """Ends the iteration and any waiting poll. Safe in another thread or a signal handler."""
         self._stopped.set()
+
+    @abstractmethod
+    def _before_poll(self) -> None:
+        """Counts or repeats the records of the last poll."""
+
+    @abstractmethod
+    def _before_commit_of_all(self) -> None:
+        """Counts the records of the last poll, or refuses a commit without an argument."""
 
     @abstractmethod
     async def _in_turn(self, commit: Callable[[], Work[None]]) -> None:
@@ -186,6 +196,8 @@ class BaseConsumer(ABC):
             raise InvalidError(f"max_records is {max_records}, expected at least 1")
         if self._is_in_callback:
             raise InvalidError("a rebalance callback runs within a poll, and cannot poll itself")
+        with self._fetcher.lock:
+            self._before_poll()
         is_due = self._fetcher.has_requests or self._is_commit_due()
         return (
             self._take(max_records) if not is_due and self._membership.is_at(self._version) else []
@@ -212,8 +224,8 @@ class BaseConsumer(ABC):
         taken = list(islice(buffer, min(max_records, len(buffer))))
         # In this order, Ctrl-C at any point leaves each record buffered or returned.
         with self._fetcher.lock:
-            for record, next_offset in taken:
-                self._fetcher.processed[record.topic, record.partition] = next_offset
+            self._last_poll.hand_out(taken)
+            for record, _ in taken:
                 self._fetcher.returned[record.topic, record.partition] = record.offset
                 buffer.popleft()
         return [record for record, _ in taken]
@@ -242,8 +254,11 @@ class BaseConsumer(ABC):
         fetcher, may_rewind = self._fetcher, isinstance(processed, Mapping)
         named = None if processed is None else _offsets_of(processed)
         with fetcher.lock:
-            if named is not None:
+            if named is None:
+                self._before_commit_of_all()
+            else:
                 self._check_assigned(named)
+                self._last_poll.count_named(named, may_rewind)
             targets = fetcher.targets() if named is None else named
             needed = list(fetcher.changes(fetcher.processed) if named is None else named)
             incarnation = self._incarnation

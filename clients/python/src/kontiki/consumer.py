@@ -64,6 +64,8 @@ class Consumer(BaseConsumer):
 
         Raises:
             ConflictError: A partition is no longer assigned, so its records are read again.
+            InvalidError: Without `explicit_commit`, the records of the last poll must be named
+                with asyncio, and in a callback of `close`.
         """
         run(self._start_commit(processed))
 
@@ -75,6 +77,14 @@ class Consumer(BaseConsumer):
         with self._lock:
             run(self._close())
 
+    def _before_poll(self) -> None:
+        self._last_poll.count()
+
+    def _before_commit_of_all(self) -> None:
+        if not self._is_open:
+            self._last_poll.check_counted()  # An exception may be the reason for closing.
+        self._last_poll.count()
+
     async def _in_turn(self, commit: Callable[[], Work[None]]) -> None:
         with self._committing:
             await commit()
@@ -84,7 +94,11 @@ class Consumer(BaseConsumer):
 
 
 class AsyncConsumer(BaseConsumer):
-    """`Consumer` for asyncio. It joins with `async with`, or else with the first poll."""
+    """`Consumer` for asyncio. It joins with `async with`, or else with the first poll.
+
+    Without `explicit_commit`, a poll repeats the records of the last one that have no commit,
+    unless their `async for` has continued.
+    """
 
     _connection: AsyncConnection
 
@@ -121,6 +135,13 @@ class AsyncConsumer(BaseConsumer):
             self.stop()
             await self._lock.run(self._close)
 
+    def _before_poll(self) -> None:
+        self._last_poll.repeat()
+
+    def _before_commit_of_all(self) -> None:
+        # The caller may be in a loop over the records, be cancelled, or not be their task.
+        self._last_poll.check_counted()
+
     async def _read(self, timeout: float | None, max_records: int) -> list[Record]:
         async def read() -> list[Record]:
             self._check_usable()
@@ -148,9 +169,12 @@ class _Iteration(AsyncIterator[Record]):
 
     def __init__(self, consumer: AsyncConsumer) -> None:
         self._consumer = consumer
+        self._last: Record | None = None
 
     async def __anext__(self) -> Record:
         consumer = self._consumer
+        with consumer._fetcher.lock:
+            consumer._last_poll.count_only(self._last)
         while not consumer.stopped:
             try:
                 records = await consumer.poll(max_records=1)
@@ -159,5 +183,6 @@ class _Iteration(AsyncIterator[Record]):
                     break
                 raise
             if records:
-                return records[0]
+                self._last = records[0]
+                return self._last
         raise StopAsyncIteration
