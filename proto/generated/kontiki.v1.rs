@@ -1807,7 +1807,7 @@ impl RecordFormat {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum IsolationLevel {
-    /// The level in the metadata `kontiki-isolation`, or else read uncommitted.
+    /// The level in the metadata `kontiki-isolation`, or else read committed.
     Unspecified = 0,
     ReadUncommitted = 1,
     ReadCommitted = 2,
@@ -1860,12 +1860,12 @@ pub mod log_client {
     /// open transaction, or the high watermark if there is none. `Fetch`, `FetchStream` and
     /// `ListOffsets` accept the request metadata `kontiki-isolation`, with one of these values:
     ///
-    /// `read_uncommitted` (the default) returns the log as stored, including open and aborted
-    /// transactions. Markers are returned only with RECORD_FORMAT_BATCHES.
+    /// `read_committed` (the default) stops at the last stable offset, and omits aborted records and
+    /// markers. `next_offset` moves past them, even in a result without records. In `ListOffsets`,
+    /// `latest` is the last stable offset, and `timestamp_ms` finds only records below it.
     ///
-    /// `read_committed` stops at the last stable offset, and omits aborted records and markers.
-    /// `next_offset` moves past them, even in a result without records. In `ListOffsets`, `latest` is
-    /// the last stable offset, and `timestamp_ms` finds only records below it.
+    /// `read_uncommitted` returns the log as stored, including open and aborted transactions. Markers
+    /// are returned only with RECORD_FORMAT_BATCHES.
     ///
     /// Any other value fails with INVALID. Releases without transactions ignore the metadata.
     ///
@@ -2211,12 +2211,12 @@ pub mod log_server {
     /// open transaction, or the high watermark if there is none. `Fetch`, `FetchStream` and
     /// `ListOffsets` accept the request metadata `kontiki-isolation`, with one of these values:
     ///
-    /// `read_uncommitted` (the default) returns the log as stored, including open and aborted
-    /// transactions. Markers are returned only with RECORD_FORMAT_BATCHES.
+    /// `read_committed` (the default) stops at the last stable offset, and omits aborted records and
+    /// markers. `next_offset` moves past them, even in a result without records. In `ListOffsets`,
+    /// `latest` is the last stable offset, and `timestamp_ms` finds only records below it.
     ///
-    /// `read_committed` stops at the last stable offset, and omits aborted records and markers.
-    /// `next_offset` moves past them, even in a result without records. In `ListOffsets`, `latest` is
-    /// the last stable offset, and `timestamp_ms` finds only records below it.
+    /// `read_uncommitted` returns the log as stored, including open and aborted transactions. Markers
+    /// are returned only with RECORD_FORMAT_BATCHES.
     ///
     /// Any other value fails with INVALID. Releases without transactions ignore the metadata.
     ///
@@ -3524,7 +3524,7 @@ pub mod events_server {
     }
 }
 /// A filter on records or messages. If it fails to evaluate on a record, the record does not match
-/// and the error is counted.
+/// and the error is counted. If it reaches a resource limit, the call fails or the feed pauses.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ContentFilter {
     #[prost(oneof = "content_filter::Filter", tags = "1, 2, 3")]
@@ -6485,6 +6485,7 @@ pub struct Publication {
     #[prost(string, tag = "1")]
     pub routing_key: ::prost::alloc::string::String,
     /// Whether an unroutable message fails with NOT_FOUND (code 1025) instead of being dropped.
+    /// With the default exchange, a message always fails if one of its keys names no queue.
     #[prost(bool, tag = "2")]
     pub mandatory: bool,
     /// The message. Its options (delay, priority, group and so on) apply in every destination queue.
@@ -8538,7 +8539,7 @@ pub struct ResetOffsetsRequest {
     /// Offsets to set, at most 10,000. The same limit applies to `forget`.
     #[prost(message, repeated, tag = "2")]
     pub offsets: ::prost::alloc::vec::Vec<GroupOffset>,
-    /// Partitions whose committed offsets to delete, so that the group starts there like a new group.
+    /// Partitions whose committed offsets to delete. A Kafka client then applies its reset policy.
     #[prost(message, repeated, tag = "3")]
     pub forget: ::prost::alloc::vec::Vec<TopicPartition>,
 }

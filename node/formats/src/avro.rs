@@ -103,7 +103,7 @@ impl Avro {
 
     pub(crate) fn to_json(&self, payload: &[u8], form: JsonForm) -> Result<String, Violation> {
         let mut output = Output::new(form);
-        let decimals = (form != JsonForm::Standard).then_some(&self.decimals);
+        let decimals = form.writes_decimals().then_some(&self.decimals);
         decode::read(&self.types, self.root, payload, Some(&mut output), decimals)?;
         output.finish()
     }

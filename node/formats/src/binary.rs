@@ -89,10 +89,33 @@ pub enum JsonForm {
     Standard,
     /// As `Standard`, but an Avro decimal is a string such as `"12.30"`.
     DecimalStrings,
+    /// As `Standard` or `DecimalStrings`, without the names of branches and message types. They
+    /// would change the paths in converters.
+    Unnamed {
+        /// Whether an Avro decimal is a string of digits.
+        has_decimal_strings: bool,
+    },
     /// For people and filters: decimals and 64-bit integers are numbers, which some parsers round,
-    /// and Protobuf fields without presence appear even if they have their default value. Unlike
-    /// the other forms, it never names the branch of a union or the type of a message.
+    /// and Protobuf fields without presence appear even if they have their default value. It
+    /// never names the branch of a union or the type of a message.
     Readable,
+}
+
+impl JsonForm {
+    /// Returns the same form without the names of branches and message types.
+    #[must_use]
+    pub fn unnamed(self) -> Self {
+        let has_decimal_strings = self.writes_decimals();
+        if self.names_types() { Self::Unnamed { has_decimal_strings } } else { self }
+    }
+
+    pub(crate) fn names_types(self) -> bool {
+        matches!(self, Self::Standard | Self::DecimalStrings)
+    }
+
+    pub(crate) fn writes_decimals(self) -> bool {
+        !matches!(self, Self::Standard | Self::Unnamed { has_decimal_strings: false })
+    }
 }
 
 /// JSON text under construction. Writes to its vector cannot fail.

@@ -163,7 +163,7 @@ impl Protobuf {
         }
         let json = json::convert(descriptor, message, form)?;
         let is_first = self.file.messages().next().as_ref() == Some(descriptor);
-        if form == JsonForm::Readable || is_first {
+        if !form.names_types() || is_first {
             return Ok(json);
         }
         // The encoder would take such a value for the first message.

@@ -195,6 +195,8 @@ impl TopicProcessor {
                     self.partitions.insert(key.clone(), Partition { committed: 0, backoff });
                     self.stale.insert(key, Instant::now());
                 }
+                // Later, the other names could stand for a topic that was created again.
+                self.first_starts.retain(|key, _| self.partitions.contains_key(key));
             }
             GroupEvent::Revoked(keys) | GroupEvent::Lost(keys) => {
                 for key in keys {
@@ -211,10 +213,11 @@ impl TopicProcessor {
         H: FnOnce(Fetched, Unit) -> F,
         F: Future<Output = Result<Unit, Failure>>,
     {
-        let Batch { fetched, committed, member } = batch;
-        let (key, next) = ((fetched.topic.clone(), fetched.partition), fetched.next_offset);
-        let error = fetched.records.iter().find_map(crate::ConsumedRecord::conversion_error);
-        let handled = match self.client.conversion_failure(error) {
+        let Batch { mut fetched, committed, member } = batch;
+        let (key, end) = ((fetched.topic.clone(), fetched.partition), fetched.next_offset);
+        let failure = self.cut_at_unconverted(&mut fetched);
+        let next = fetched.next_offset;
+        let handled = match failure {
             Some(failure) => Err(failure),
             // Past transaction markers and aborted records, only the offset has to move.
             None if fetched.records.is_empty() => Ok(self.client.unit()),
@@ -234,8 +237,9 @@ impl TopicProcessor {
         }
         match step::commit(&unit, &input_only).await {
             Ok(outcome) => {
-                // A duplicate may not have moved the offset.
-                if outcome.duplicate.is_none() {
+                // A duplicate may not have moved the offset. After a part of a batch, the
+                // partition stays stale, so that the rest is fetched again.
+                if outcome.duplicate.is_none() && next == end {
                     self.set_committed(&key, next);
                 }
                 self.partitions.entry(key).and_modify(|partition| partition.backoff.reset());
@@ -246,6 +250,21 @@ impl TopicProcessor {
                 if step::is_transient(&error) { Ok(Step::Dropped(error)) } else { Err(error) }
             }
         }
+    }
+
+    /// Ends `fetched` before the first record that could not be converted. Returns that record's
+    /// failure if no other precedes it.
+    fn cut_at_unconverted(&self, fetched: &mut Fetched) -> Option<Failure> {
+        let mut records = fetched.records.iter().enumerate();
+        let (index, offset, mut failure) = records.find_map(|(index, record)| {
+            let failure = self.client.conversion_failure(record.conversion_error())?;
+            Some((index, record.offset, failure))
+        })?;
+        fetched.records.truncate(index);
+        fetched.next_offset = offset;
+        failure.error =
+            format!("partition {} offset {offset}: {}", fetched.partition, failure.error);
+        (index == 0).then_some(failure)
     }
 
     /// Resumes the stale partitions that are due and have a stable offset, and postpones the

@@ -7,7 +7,7 @@
 use super::decimal::Decimals;
 use super::encode::Probe;
 use super::types::{Id, Primitive, Type, Types, Union};
-use crate::binary::{Input, JsonForm, Output, deeper, utf8, violation, within};
+use crate::binary::{Input, Output, deeper, utf8, violation, within};
 use crate::decimal;
 use crate::error::Violation;
 
@@ -92,8 +92,7 @@ impl<'a> Decoder<'a> {
         let start = self.output.as_ref().map_or(0, |output| output.text().len());
         self.value(branch, depth)?;
         let Some(output) = &mut self.output else { return Ok(()) };
-        if output.form != JsonForm::Readable
-            && self.probe.is_ambiguous(union, branch, output.text(), start)
+        if output.form.names_types() && self.probe.is_ambiguous(union, branch, output.text(), start)
         {
             output.wrap(start, self.types[branch].label());
         }

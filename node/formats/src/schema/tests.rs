@@ -117,6 +117,9 @@ fn a_message_names_its_type_only_if_it_fits_the_first() {
         let bytes = events.encode(7, json.as_bytes(), None).unwrap();
         assert_eq!(events.to_json(&bytes[5..]).unwrap(), json);
     }
+    let bytes = events.encode(7, br#"{"@type":"p.B","x":1}"#, None).unwrap();
+    let for_converters = JsonForm::Standard.unnamed();
+    assert_eq!(events.to_json_as(&bytes[5..], for_converters).unwrap(), r#"{"x":1}"#);
     let bytes = events.encode(7, br#"{"@type":"p.B","y":1}"#, Some("B")).unwrap();
     assert_eq!(events.to_json(&bytes[5..]).unwrap(), r#"{"y":1}"#);
     assert_eq!(events.encode(7, br#"{"@type":"p.B"}"#, Some("A")).unwrap_err().path, "/@type");

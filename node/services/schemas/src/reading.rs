@@ -299,7 +299,8 @@ impl ValueReader {
                 None => return Ok(None),
             },
         };
-        let (bytes_max, form) = (self.bytes_max, self.form);
+        let form = if self.target.is_some() { self.form.unnamed() } else { self.form };
+        let bytes_max = self.bytes_max;
         let writer = self.writer_schema(key, part)?;
         let (schema, key) = (&writer.schema, writer.key_in_target);
         if schema.format() == Format::Json {

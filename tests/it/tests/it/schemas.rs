@@ -256,6 +256,19 @@ async fn handlers_get_only_converted_messages() {
     let processor = converting.queue_processor("processed", WorkerOptions::default()).unwrap();
     let step = Box::pin(processor.step(|_, unit| std::future::ready(Ok(unit)))).await.unwrap();
     assert!(format!("{step:?}").contains("No converter found from 0.9 to 2.0"), "{step:?}");
+
+    run(&cluster, "topic create input --partitions 1", "");
+    run(&cluster, "produce input", "{}\n{\"version\":\"0.9\"}\n{}\n");
+    let options = kontiki_client::GroupOptions::new("notes", &["input"]);
+    let mut processor = Box::pin(converting.topic_processor(options)).await.unwrap();
+    for expected in ["Committed", "partition 0 offset 1: "] {
+        let step = processor.step(|fetched, unit| {
+            assert_eq!(fetched.records.len(), 1, "only the first record precedes the failure");
+            std::future::ready(Ok(unit))
+        });
+        let step = Box::pin(step).await.unwrap();
+        assert!(format!("{step:?}").contains(expected), "{step:?}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -556,7 +556,9 @@ class Publication(google.protobuf.message.Message):
     routing_key: builtins.str
     """At most 255 bytes. Consumers receive it in the header "kontiki.routing-key"."""
     mandatory: builtins.bool
-    """Whether an unroutable message fails with NOT_FOUND (code 1025) instead of being dropped."""
+    """Whether an unroutable message fails with NOT_FOUND (code 1025) instead of being dropped.
+    With the default exchange, a message always fails if one of its keys names no queue.
+    """
     @property
     def message(self) -> kontiki.v1.queue_pb2.OutgoingMessage:
         """The message. Its options (delay, priority, group and so on) apply in every destination queue."""

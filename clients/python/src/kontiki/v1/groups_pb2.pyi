@@ -366,7 +366,7 @@ class ResetOffsetsRequest(google.protobuf.message.Message):
 
     @property
     def forget(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___TopicPartition]:
-        """Partitions whose committed offsets to delete, so that the group starts there like a new group."""
+        """Partitions whose committed offsets to delete. A Kafka client then applies its reset policy."""
 
     def __init__(
         self,

@@ -154,7 +154,7 @@ class _IsolationLevel:
 class _IsolationLevelEnumTypeWrapper(google.protobuf.internal.enum_type_wrapper._EnumTypeWrapper[_IsolationLevel.ValueType], builtins.type):
     DESCRIPTOR: google.protobuf.descriptor.EnumDescriptor
     ISOLATION_LEVEL_UNSPECIFIED: _IsolationLevel.ValueType  # 0
-    """The level in the metadata `kontiki-isolation`, or else read uncommitted."""
+    """The level in the metadata `kontiki-isolation`, or else read committed."""
     ISOLATION_LEVEL_READ_UNCOMMITTED: _IsolationLevel.ValueType  # 1
     ISOLATION_LEVEL_READ_COMMITTED: _IsolationLevel.ValueType  # 2
 
@@ -162,7 +162,7 @@ class IsolationLevel(_IsolationLevel, metaclass=_IsolationLevelEnumTypeWrapper):
     """Determines which records of Kafka transactions a read returns; see `Log`."""
 
 ISOLATION_LEVEL_UNSPECIFIED: IsolationLevel.ValueType  # 0
-"""The level in the metadata `kontiki-isolation`, or else read uncommitted."""
+"""The level in the metadata `kontiki-isolation`, or else read committed."""
 ISOLATION_LEVEL_READ_UNCOMMITTED: IsolationLevel.ValueType  # 1
 ISOLATION_LEVEL_READ_COMMITTED: IsolationLevel.ValueType  # 2
 global___IsolationLevel = IsolationLevel

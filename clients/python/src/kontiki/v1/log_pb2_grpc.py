@@ -20,12 +20,12 @@ class LogStub(object):
     open transaction, or the high watermark if there is none. `Fetch`, `FetchStream` and
     `ListOffsets` accept the request metadata `kontiki-isolation`, with one of these values:
 
-    `read_uncommitted` (the default) returns the log as stored, including open and aborted
-    transactions. Markers are returned only with RECORD_FORMAT_BATCHES.
+    `read_committed` (the default) stops at the last stable offset, and omits aborted records and
+    markers. `next_offset` moves past them, even in a result without records. In `ListOffsets`,
+    `latest` is the last stable offset, and `timestamp_ms` finds only records below it.
 
-    `read_committed` stops at the last stable offset, and omits aborted records and markers.
-    `next_offset` moves past them, even in a result without records. In `ListOffsets`, `latest` is
-    the last stable offset, and `timestamp_ms` finds only records below it.
+    `read_uncommitted` returns the log as stored, including open and aborted transactions. Markers
+    are returned only with RECORD_FORMAT_BATCHES.
 
     Any other value fails with INVALID. Releases without transactions ignore the metadata.
 
@@ -101,12 +101,12 @@ class LogServicer(object):
     open transaction, or the high watermark if there is none. `Fetch`, `FetchStream` and
     `ListOffsets` accept the request metadata `kontiki-isolation`, with one of these values:
 
-    `read_uncommitted` (the default) returns the log as stored, including open and aborted
-    transactions. Markers are returned only with RECORD_FORMAT_BATCHES.
+    `read_committed` (the default) stops at the last stable offset, and omits aborted records and
+    markers. `next_offset` moves past them, even in a result without records. In `ListOffsets`,
+    `latest` is the last stable offset, and `timestamp_ms` finds only records below it.
 
-    `read_committed` stops at the last stable offset, and omits aborted records and markers.
-    `next_offset` moves past them, even in a result without records. In `ListOffsets`, `latest` is
-    the last stable offset, and `timestamp_ms` finds only records below it.
+    `read_uncommitted` returns the log as stored, including open and aborted transactions. Markers
+    are returned only with RECORD_FORMAT_BATCHES.
 
     Any other value fails with INVALID. Releases without transactions ignore the metadata.
 
@@ -268,12 +268,12 @@ class Log(object):
     open transaction, or the high watermark if there is none. `Fetch`, `FetchStream` and
     `ListOffsets` accept the request metadata `kontiki-isolation`, with one of these values:
 
-    `read_uncommitted` (the default) returns the log as stored, including open and aborted
-    transactions. Markers are returned only with RECORD_FORMAT_BATCHES.
+    `read_committed` (the default) stops at the last stable offset, and omits aborted records and
+    markers. `next_offset` moves past them, even in a result without records. In `ListOffsets`,
+    `latest` is the last stable offset, and `timestamp_ms` finds only records below it.
 
-    `read_committed` stops at the last stable offset, and omits aborted records and markers.
-    `next_offset` moves past them, even in a result without records. In `ListOffsets`, `latest` is
-    the last stable offset, and `timestamp_ms` finds only records below it.
+    `read_uncommitted` returns the log as stored, including open and aborted transactions. Markers
+    are returned only with RECORD_FORMAT_BATCHES.
 
     Any other value fails with INVALID. Releases without transactions ignore the metadata.
 

@@ -32,12 +32,12 @@ class LogStub:
     open transaction, or the high watermark if there is none. `Fetch`, `FetchStream` and
     `ListOffsets` accept the request metadata `kontiki-isolation`, with one of these values:
 
-    `read_uncommitted` (the default) returns the log as stored, including open and aborted
-    transactions. Markers are returned only with RECORD_FORMAT_BATCHES.
+    `read_committed` (the default) stops at the last stable offset, and omits aborted records and
+    markers. `next_offset` moves past them, even in a result without records. In `ListOffsets`,
+    `latest` is the last stable offset, and `timestamp_ms` finds only records below it.
 
-    `read_committed` stops at the last stable offset, and omits aborted records and markers.
-    `next_offset` moves past them, even in a result without records. In `ListOffsets`, `latest` is
-    the last stable offset, and `timestamp_ms` finds only records below it.
+    `read_uncommitted` returns the log as stored, including open and aborted transactions. Markers
+    are returned only with RECORD_FORMAT_BATCHES.
 
     Any other value fails with INVALID. Releases without transactions ignore the metadata.
 
@@ -143,12 +143,12 @@ class LogAsyncStub:
     open transaction, or the high watermark if there is none. `Fetch`, `FetchStream` and
     `ListOffsets` accept the request metadata `kontiki-isolation`, with one of these values:
 
-    `read_uncommitted` (the default) returns the log as stored, including open and aborted
-    transactions. Markers are returned only with RECORD_FORMAT_BATCHES.
+    `read_committed` (the default) stops at the last stable offset, and omits aborted records and
+    markers. `next_offset` moves past them, even in a result without records. In `ListOffsets`,
+    `latest` is the last stable offset, and `timestamp_ms` finds only records below it.
 
-    `read_committed` stops at the last stable offset, and omits aborted records and markers.
-    `next_offset` moves past them, even in a result without records. In `ListOffsets`, `latest` is
-    the last stable offset, and `timestamp_ms` finds only records below it.
+    `read_uncommitted` returns the log as stored, including open and aborted transactions. Markers
+    are returned only with RECORD_FORMAT_BATCHES.
 
     Any other value fails with INVALID. Releases without transactions ignore the metadata.
 
@@ -253,12 +253,12 @@ class LogServicer(metaclass=abc.ABCMeta):
     open transaction, or the high watermark if there is none. `Fetch`, `FetchStream` and
     `ListOffsets` accept the request metadata `kontiki-isolation`, with one of these values:
 
-    `read_uncommitted` (the default) returns the log as stored, including open and aborted
-    transactions. Markers are returned only with RECORD_FORMAT_BATCHES.
+    `read_committed` (the default) stops at the last stable offset, and omits aborted records and
+    markers. `next_offset` moves past them, even in a result without records. In `ListOffsets`,
+    `latest` is the last stable offset, and `timestamp_ms` finds only records below it.
 
-    `read_committed` stops at the last stable offset, and omits aborted records and markers.
-    `next_offset` moves past them, even in a result without records. In `ListOffsets`, `latest` is
-    the last stable offset, and `timestamp_ms` finds only records below it.
+    `read_uncommitted` returns the log as stored, including open and aborted transactions. Markers
+    are returned only with RECORD_FORMAT_BATCHES.
 
     Any other value fails with INVALID. Releases without transactions ignore the metadata.
 

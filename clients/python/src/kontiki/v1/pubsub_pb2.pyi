@@ -44,7 +44,7 @@ global___PatternSyntax = PatternSyntax
 @typing.final
 class ContentFilter(google.protobuf.message.Message):
     """A filter on records or messages. If it fails to evaluate on a record, the record does not match
-    and the error is counted.
+    and the error is counted. If it reaches a resource limit, the call fails or the feed pauses.
     """
 
     DESCRIPTOR: google.protobuf.descriptor.Descriptor
