@@ -182,7 +182,11 @@ def delete_group(world: World) -> None:
         request = groups_pb2.DeleteGroupRequest(group=group_of(world))
         # A member that had nothing to wait for may have closed before it joined.
         with contextlib.suppress(kontiki.NotFoundError):
-            world.clients.call("Groups/DeleteGroup", request, groups_pb2.DeleteGroupResponse)
+            try:
+                world.clients.call("Groups/DeleteGroup", request, groups_pb2.DeleteGroupResponse)
+            except kontiki.ConflictError as error:
+                # A member whose departure was lost stays until its session times out.
+                require(False, "deleted", str(error))
         left = [it.queue for it in list_queues(world)]
         equal("deleted", "the list of the share group's queues", left, [])
 
