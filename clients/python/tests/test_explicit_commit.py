@@ -57,10 +57,16 @@ async def test_polls_advance_and_only_a_commit_counts(aio, either, name, offset,
     assert offset() == 4 and "will repeat uncommitted records" in caplog.text
 
 
-@pytest.mark.parametrize("is_explicit", [True, False])
+def test_a_consumer_that_would_never_commit_is_refused(either, name):
+    for source in {"topics": name}, {"assign": [(name, 0)]}:
+        with pytest.raises(kontiki.InvalidError, match="pass explicit_commit=True"):
+            either.consumer(name, **source)
+
+
+@pytest.mark.parametrize("mode", [True, False])
 @in_loop
-async def test_a_commit_covers_what_it_names(aio, either, name, offset, is_explicit):
-    async with opened(either, name, explicit_commit=is_explicit) as consumer:
+async def test_a_commit_covers_what_it_names(aio, either, name, offset, mode):
+    async with opened(either, name, explicit_commit=mode, auto_commit=mode) as consumer:
         records = sorted(await done(consumer.poll()), key=lambda it: it.offset)
         for processed, expected in [
             (records[2], 3),
@@ -231,14 +237,12 @@ async def test_only_a_commit_leaves_an_offset_beyond_the_log(
     client.create_topic(name)
     move(client, name, 20)
     async with open_consumer(either, name, start="latest") as consumer:
-        while not consumer._fetcher.processed:
-            await done(consumer.poll(0.1))
+        assert (await done(consumer.poll(max_records=1)))[0].offset == 0
         consumer._commit_at = 0
-        client.unit().produce(name, "later").commit()
-        records = await done(consumer.poll())
+        records = await done(consumer.poll(max_records=1))
         assert offset() == 20
         await done(consumer.commit(records))
-        assert offset() == 11
+        assert offset() == 2
 
 
 @pytest.mark.parametrize("is_explicit", [True, False])
@@ -253,7 +257,7 @@ async def test_commits_notice_those_of_other_clients(
             (8, {(name, 0): 5}, 5),
             (8, {(name, 0): 5}, 5),
             (0, records[4], 5),
-            (20, None, 20),
+            (20, None if is_explicit or either is client else records, 20),
         ]:
             move(client, name, moved)
             await done(consumer.commit(processed))

@@ -12,9 +12,16 @@ from typing import Any
 from kontiki import _codes
 from kontiki._connection import BaseConnection, logger
 from kontiki._fetcher import Fetcher, Start, Target
-from kontiki._membership import FixedAssignment, Membership, Partition, Stored
+from kontiki._last_poll import LastPoll
+from kontiki._membership import (
+    FixedAssignment,
+    Membership,
+    Partition,
+    Stored,
+    describe_partitions,
+    has_offsets,
+)
 from kontiki._process import Owner
-from kontiki._progress import Progress
 from kontiki._runtime import Work
 from kontiki.conversion import Conversion, metadata_of
 from kontiki.errors import ClosedError, ConflictError, DeniedError, InvalidError, KontikiError
@@ -56,13 +63,17 @@ class ConsumerOptions:
             raise InvalidError(f"assign is {self.assign!r:.60}, expected [(topic, partition), ...]")
         if self.session_timeout <= 0:
             raise InvalidError("a consumer needs a session_timeout above 0")
+        if self.auto_commit and not self.explicit_commit:
+            raise InvalidError(
+                f"the consumer of group {self.group!r:.60} cannot know which records are "
+                "processed: pass explicit_commit=True, and call commit(record) after the work"
+            )
 
 
 class BaseConsumer(ABC):
     """A subclass serializes the polls, and separately the commits."""
 
     _membership: Membership | FixedAssignment
-    _inference: type[Progress]
 
     def __init__(self, connection: BaseConnection, options: ConsumerOptions) -> None:
         self._connection = connection
@@ -70,10 +81,12 @@ class BaseConsumer(ABC):
         self._owner = Owner("consumer")
         topics = {*options.topics, *(topic for topic, _ in options.assign)}
         metadata = metadata_of(options.convert)
-        self._fetcher = Fetcher(connection, options.group, topics, options.start, metadata)
-        self._progress = (Progress if options.explicit_commit else self._inference)(self._fetcher)
+        self._fetcher = Fetcher(connection, options.group, topics, metadata)
+        self._last_poll = LastPoll(self._fetcher, options.explicit_commit)
         self._stopped = threading.Event()
         self._is_open = self._is_closed = self._is_in_callback = False
+        # Whether this is the group's first start with "latest", and the ends are not yet known.
+        self._needs_ends = False
         self._version = self._incarnation = 0
         # The partitions of pending callbacks. One that fails or is cancelled is called again.
         self._added: frozenset[Partition] = frozenset()
@@ -100,7 +113,7 @@ class BaseConsumer(ABC):
     def seek(self, topic: str, partition: int, to: Target) -> None:
         """Continues an assigned partition at an offset, "earliest", "latest" or a `datetime`.
 
-        The next commit stores that position. An offset outside the log falls back to `start`.
+        The next commit stores that position. An offset outside the log means "earliest".
         """
         self._check_usable()
         self._fetcher.seek((topic, partition), to)
@@ -120,8 +133,15 @@ class BaseConsumer(ABC):
 
     def stop(self) -> None:
         """Ends the iteration and any waiting poll. Safe in another thread or a signal handler."""
-        self._progress.on_stop()
         self._stopped.set()
+
+    @abstractmethod
+    def _before_poll(self) -> None:
+        """Counts or repeats the records of the last poll."""
+
+    @abstractmethod
+    def _before_commit_of_all(self) -> None:
+        """Counts the records of the last poll, or refuses a commit without an argument."""
 
     @abstractmethod
     async def _in_turn(self, commit: Callable[[], Work[None]]) -> None:
@@ -148,9 +168,16 @@ class BaseConsumer(ABC):
                 if number not in range(count):
                     raise InvalidError(f"{topic!r} has partitions 0 to {count - 1}, not {number!r}")
             self._membership = FixedAssignment(connection, it.group)
-            self._fetcher.assign(await self._membership.assign(it.assign))
+            stored = await self._membership.assign(it.assign)
+            # Only these partitions count: the others belong to consumers with their own start.
+            if it.start == "latest" and all(at is None for at in stored.values()):
+                await self._fetcher.start_at_ends(stored)
+            self._fetcher.assign(stored)
             self._added = self._fetcher.assigned
         else:
+            if it.start == "latest":
+                # After joining, the offsets could be those of a member that starts with this one.
+                self._needs_ends = not await has_offsets(connection, it.group, it.topics)
             self._membership = Membership(
                 connection,
                 it.group,
@@ -161,7 +188,7 @@ class BaseConsumer(ABC):
             )
         self._is_open = True
 
-    def _poll_buffer(self, max_records: int, caller: object = None) -> list[Record]:
+    def _poll_buffer(self, max_records: int) -> list[Record]:
         """Starts a poll. If it returns no records, `_poll_nodes` must continue it."""
         if self._is_closed:
             raise ClosedError("the consumer is closed")
@@ -170,7 +197,7 @@ class BaseConsumer(ABC):
         if self._is_in_callback:
             raise InvalidError("a rebalance callback runs within a poll, and cannot poll itself")
         with self._fetcher.lock:
-            self._progress.on_poll(caller)
+            self._before_poll()
         is_due = self._fetcher.has_requests or self._is_commit_due()
         return (
             self._take(max_records) if not is_due and self._membership.is_at(self._version) else []
@@ -197,11 +224,11 @@ class BaseConsumer(ABC):
         taken = list(islice(buffer, min(max_records, len(buffer))))
         # In this order, Ctrl-C at any point leaves each record buffered or returned.
         with self._fetcher.lock:
-            result = self._progress.hand_out(taken)
+            self._last_poll.hand_out(taken)
             for record, _ in taken:
                 self._fetcher.returned[record.topic, record.partition] = record.offset
                 buffer.popleft()
-        return result
+        return [record for record, _ in taken]
 
     async def _fill(self, deadline: float) -> None:
         await self._maintain()
@@ -228,10 +255,10 @@ class BaseConsumer(ABC):
         named = None if processed is None else _offsets_of(processed)
         with fetcher.lock:
             if named is None:
-                self._progress.on_commit()
+                self._before_commit_of_all()
             else:
                 self._check_assigned(named)
-                self._progress.on_commit_of(named, may_rewind)
+                self._last_poll.count_named(named, may_rewind)
             targets = fetcher.targets() if named is None else named
             needed = list(fetcher.changes(fetcher.processed) if named is None else named)
             incarnation = self._incarnation
@@ -243,6 +270,7 @@ class BaseConsumer(ABC):
             if incarnation != self._incarnation:
                 message = "the member has lost its partitions: their records are read again"
                 raise ConflictError(message, _codes.GROUP_NOT_ASSIGNED)
+            await self._store_starts()
             revoked = [key for key in needed if key not in fetcher.assigned]
             owned = {key: at for key, at in offsets.items() if key in fetcher.assigned}
             await self._store(owned if may_rewind else fetcher.advances(owned), expected={})
@@ -265,6 +293,12 @@ class BaseConsumer(ABC):
             await self._membership.commit(self._incarnation, offsets, expected)
             self._fetcher.end_commit(offsets)
 
+    async def _store_starts(self) -> None:
+        """Without an offset, a partition would later look as if it had been added."""
+        if (fetcher := self._fetcher).starts:
+            fetcher.observe(stored := await self._membership.stored(list(fetcher.starts)))
+            await self._store(fetcher.advances(fetcher.starts), expected=stored)
+
     async def _commit_automatically(self) -> None:
         fetcher = self._fetcher
 
@@ -272,12 +306,10 @@ class BaseConsumer(ABC):
             if not self._options.auto_commit:
                 return
             await fetcher.apply_requests()
-            if self._options.explicit_commit:
-                # Otherwise the next owner would start at a later "latest".
-                fetcher.observe(stored := await self._membership.stored(fetcher.starts))
-                await self._store(fetcher.advances(fetcher.starts), expected=stored)
-            else:
-                await self._store(fetcher.changes(fetcher.processed), expected={})
+            # A group's first member gets every partition, and must release none without a start.
+            unused = {k: at for k, at in fetcher.first_starts.items() if k not in fetcher.assigned}
+            await self._membership.commit_starts(self._incarnation, unused)
+            await self._store_starts()
 
         try:
             # Even without `auto_commit`, so that a rebalance waits for the commits in progress.
@@ -299,7 +331,15 @@ class BaseConsumer(ABC):
             await self._fetcher.apply_requests()
 
     async def _rebalance(self, incarnation: int, offsets: dict[Partition, int | None]) -> None:
+        if self._needs_ends:
+            found = await describe_partitions(self._connection, self._options.group)
+            await self._fetcher.start_at_ends((it.topic, it.partition) for it in found)
+            self._needs_ends = False
         await self._revoke(incarnation, offsets)
+        if offsets and self._options.auto_commit:
+            # The other partitions get their offsets from their owners.
+            starts = self._fetcher.first_starts
+            self._fetcher.first_starts = {key: starts[key] for key in offsets if key in starts}
         self._added = frozenset(offsets) - (self._fetcher.assigned - self._added)
         self._fetcher.assign(offsets)
         self._membership.release(offsets)
@@ -331,7 +371,6 @@ class BaseConsumer(ABC):
         if self._is_open:
             self._is_open = False
             try:
-                self._progress.on_close()
                 await self._revoke(self._membership.assignment()[0], ())
             finally:
                 self._is_closed = True

@@ -119,15 +119,15 @@ class _BaseClient(Generic[N, P, C, W, R]):
         on_lost: Callable[[C, list[tuple[str, int]]], object] | None = None,
         retry_forever: bool = False,
     ) -> C:
-        """Joins a consumer group.
+        """Joins a consumer group. Pass `explicit_commit=True` or `auto_commit=False`.
+
+        With either, records count as processed only through `commit`.
 
         Args:
-            start: Position in a partition without a committed offset, or whose offset is no
-                longer in the log.
-            explicit_commit: Records count as processed only through `commit`. Recommended: the
-                default infers that from polls, loops and exceptions, and can be wrong.
-            auto_commit: Commit every second, before a rebalance and on close. With
-                `explicit_commit`, that only stores the position of `start="latest"`.
+            start: Position of the group's first start, when it has no committed offsets. An added
+                partition, or one whose offset is no longer in the log, starts at "earliest".
+            explicit_commit: Confirms that the program calls `commit`.
+            auto_commit: Store the position of `start="latest"` without a call of `commit`.
             session_timeout: Seconds without contact after which the member loses its partitions.
             rebalance_timeout: Seconds that a rebalance waits for the application to poll again.
             convert: The version or format in which to return the values.
@@ -173,8 +173,8 @@ class _BaseClient(Generic[N, P, C, W, R]):
             concurrency: Number of messages that are processed at once, each in a thread or task.
             lease: Seconds until the messages of a crashed worker are redelivered; 0 means the
                 queue's setting.
-            convert: The version or format of the bodies. The handler also gets the messages that
-                have a `convert_error`.
+            convert: The version or format of the bodies. A message that cannot be converted fails
+                with the error class `conversion`, without a call of the handler.
             name: Identifies the worker to operators, in at most 64 bytes. Its consumer id is this
                 name with a random suffix.
         """

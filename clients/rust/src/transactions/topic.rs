@@ -19,6 +19,7 @@ use super::step::{self, Step, Summary};
 use super::{Expected, Unit};
 use crate::backoff::Backoff;
 use crate::consumer::{PartitionKey, offsets};
+use crate::group::start;
 use crate::worker::stopped;
 use crate::{
     Begin, Client, Error, Failure, Fetched, GroupConsumer, GroupEvent, GroupOptions, Position,
@@ -43,7 +44,8 @@ const LOOKUP_PARTITIONS_MAX: usize = 1_024;
 pub struct TopicProcessor {
     client: Client,
     group: String,
-    begin: Begin,
+    /// The ends at the group's first start, of the partitions that it has not resumed yet.
+    first_starts: BTreeMap<PartitionKey, u64>,
     consumer: GroupConsumer,
     partitions: BTreeMap<PartitionKey, Partition>,
     /// The partitions whose committed offset is in doubt, each with the time at which to read it.
@@ -68,19 +70,22 @@ struct Batch {
 impl Client {
     /// Joins a consumer group as an exactly-once processor. [`GroupOptions::commit_ms`] is ignored.
     ///
-    /// [`GroupOptions::begin`] applies only to partitions without a committed offset. If retention
-    /// has passed the committed offset, the processor resumes at the oldest retained record.
-    ///
     /// # Errors
     /// Same as [`Client::join_group`].
     pub async fn topic_processor(&self, options: GroupOptions) -> Result<TopicProcessor, Error> {
-        let (group, begin) = (options.group.clone(), options.begin);
-        // The processor chooses start offsets itself, so the consumer uses its `begin` only when an
-        // offset is out of range.
+        options.validate()?;
+        let group = options.group.clone();
+        let is_at_end = Box::pin(start::is_at_end(self, &options)).await?;
+        // The processor stores start offsets itself, because the consumer would use a plain commit.
         let options = GroupOptions { commit_ms: 0, begin: Begin::Earliest, ..options };
         let consumer = self.join_group(options).await?;
         let (partitions, stale) = (BTreeMap::new(), BTreeMap::new());
-        Ok(TopicProcessor { client: self.clone(), group, begin, consumer, partitions, stale })
+        let first_starts = match is_at_end {
+            true => Box::pin(start::ends(self, &group)).await?,
+            false => BTreeMap::new(),
+        };
+        let client = self.clone();
+        Ok(TopicProcessor { client, group, first_starts, consumer, partitions, stale })
     }
 }
 
@@ -190,6 +195,8 @@ impl TopicProcessor {
                     self.partitions.insert(key.clone(), Partition { committed: 0, backoff });
                     self.stale.insert(key, Instant::now());
                 }
+                // Later, the other names could stand for a topic that was created again.
+                self.first_starts.retain(|key, _| self.partitions.contains_key(key));
             }
             GroupEvent::Revoked(keys) | GroupEvent::Lost(keys) => {
                 for key in keys {
@@ -206,12 +213,15 @@ impl TopicProcessor {
         H: FnOnce(Fetched, Unit) -> F,
         F: Future<Output = Result<Unit, Failure>>,
     {
-        let Batch { fetched, committed, member } = batch;
-        let (key, next) = ((fetched.topic.clone(), fetched.partition), fetched.next_offset);
-        // Past transaction markers and aborted records, only the offset has to move.
-        let handled = match fetched.records.is_empty() {
-            true => Ok(self.client.unit()),
-            false => handler(fetched, self.client.unit()).await,
+        let Batch { mut fetched, committed, member } = batch;
+        let (key, end) = ((fetched.topic.clone(), fetched.partition), fetched.next_offset);
+        let failure = self.cut_at_unconverted(&mut fetched);
+        let next = fetched.next_offset;
+        let handled = match failure {
+            Some(failure) => Err(failure),
+            // Past transaction markers and aborted records, only the offset has to move.
+            None if fetched.records.is_empty() => Ok(self.client.unit()),
+            None => handler(fetched, self.client.unit()).await,
         };
         let mut unit = match handled {
             Ok(unit) => unit,
@@ -227,8 +237,9 @@ impl TopicProcessor {
         }
         match step::commit(&unit, &input_only).await {
             Ok(outcome) => {
-                // A duplicate may not have moved the offset.
-                if outcome.duplicate.is_none() {
+                // A duplicate may not have moved the offset. After a part of a batch, the
+                // partition stays stale, so that the rest is fetched again.
+                if outcome.duplicate.is_none() && next == end {
                     self.set_committed(&key, next);
                 }
                 self.partitions.entry(key).and_modify(|partition| partition.backoff.reset());
@@ -239,6 +250,21 @@ impl TopicProcessor {
                 if step::is_transient(&error) { Ok(Step::Dropped(error)) } else { Err(error) }
             }
         }
+    }
+
+    /// Ends `fetched` before the first record that could not be converted. Returns that record's
+    /// failure if no other precedes it.
+    fn cut_at_unconverted(&self, fetched: &mut Fetched) -> Option<Failure> {
+        let mut records = fetched.records.iter().enumerate();
+        let (index, offset, mut failure) = records.find_map(|(index, record)| {
+            let failure = self.client.conversion_failure(record.conversion_error())?;
+            Some((index, record.offset, failure))
+        })?;
+        fetched.records.truncate(index);
+        fetched.next_offset = offset;
+        failure.error =
+            format!("partition {} offset {offset}: {}", fetched.partition, failure.error);
+        (index == 0).then_some(failure)
     }
 
     /// Resumes the stale partitions that are due and have a stable offset, and postpones the
@@ -280,13 +306,9 @@ impl TopicProcessor {
     /// records.
     async fn start(&mut self, keys: Vec<PartitionKey>) -> Result<(), Error> {
         let Some(member) = self.consumer.member() else { return Ok(()) };
-        let at = match self.begin {
-            Begin::Earliest => At::Earliest(true),
-            Begin::Latest => At::Latest(true),
-        };
         let (mut unit, mut starts, mut result) = (self.client.unit(), Vec::new(), Ok(()));
-        for (key, found) in offsets::find_all(&self.client, keys, at).await {
-            match found {
+        for (key, found) in offsets::find_all(&self.client, keys, At::Earliest(true)).await {
+            match self.first_starts.get(&key).copied().map_or(found, Ok) {
                 Ok(start) => {
                     let offset = group_offset(&key, start);
                     unit.commit_offset_as(
@@ -318,6 +340,7 @@ impl TopicProcessor {
 
     fn set_committed(&mut self, key: &PartitionKey, offset: u64) {
         self.stale.remove(key);
+        self.first_starts.remove(key);
         if let Some(partition) = self.partitions.get_mut(key) {
             partition.committed = offset;
         }
