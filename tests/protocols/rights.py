@@ -146,12 +146,13 @@ class World:
     def toggle_origin(self, name: str) -> None:
         user = self.model.users[name]
         origin = "USER_ORIGIN_EXTERNAL" if user.is_local else "USER_ORIGIN_LOCAL"
-        if self.call(user.password != "known", "SetUserOrigin", name=name, origin=origin):
+        is_valid = user.password != "known" and not user.has_key
+        if self.call(is_valid, "SetUserOrigin", name=name, origin=origin):
             user.is_local, user.password = not user.is_local, "none"
 
     def toggle_key(self, name: str) -> None:
         user, keys = self.model.users[name], self.credentials.keys
-        user.has_key = not user.has_key
+        user.has_key, user.is_local = not user.has_key, True
         if user.has_key:
             key = self.clients.administer("CreateAccessKey", user=name)
             keys[name] = key.id, key.secret

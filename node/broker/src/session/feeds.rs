@@ -5,7 +5,7 @@
 //! feeds of persistent subscriptions and share groups have no owner, because they serve all of a
 //! group's consumers, and each of those needs `read` on the topic itself.
 
-use kontiki_access::{Kind, Right};
+use kontiki_access::{Kind, Right, protected_only_by_feed};
 use kontiki_events::visibility::{EventKey, Visibilities};
 use kontiki_log::subscriptions::NewSubscription;
 use kontiki_shards::{Error, boxed, validation};
@@ -15,7 +15,10 @@ use kontiki_transactions::feeds::{
 
 use crate::counters::Verb;
 use crate::session::Session;
+use crate::session::redaction::HIDDEN;
 use crate::session::routes::Destination;
+
+const NAMES_IN_ERROR_MAX: usize = 10;
 
 impl Session {
     /// Creates a feed from all topics that match a pattern.
@@ -205,6 +208,23 @@ impl Session {
     ) -> Result<Visibilities, Error> {
         self.caller.authorize_verb(Verb::PollEvents, store)?;
         self.services.events.visibility(store, keys).await
+    }
+
+    /// Checks that deleting a feed opens its copies to nobody whom a rule denies the originals.
+    pub(super) fn check_queues_stay_denied(&self, name: &str) -> Result<(), Error> {
+        let exposed = self.services.node.catalog.read(|it| protected_only_by_feed(it, name));
+        if exposed.is_empty() {
+            return Ok(());
+        }
+        let mut names = Vec::new();
+        for (kind, name) in exposed.iter().take(NAMES_IN_ERROR_MAX) {
+            names.push(if self.caller.may_see(*kind, name) { name.as_str() } else { HIDDEN });
+        }
+        let expected = format!(
+            "a feed whose copies stay protected: only through this feed do the deny rules of its \
+             topics apply to {names:?}. Delete those first, or deny `read` on them too"
+        );
+        Err(Error::invalid("feed", format_args!("{name:?}"), &expected))
     }
 
     fn check_feed_queue(&self, name: &str, queue: &str) -> Result<(), Error> {

@@ -337,12 +337,31 @@ impl Session {
     /// Deletes a durable subscription with its positions.
     ///
     /// # Errors
-    /// The subscription does not exist or belongs to a share group, or the catalog is unavailable.
+    /// The subscription does not exist or belongs to a share group, its queues would lose the deny
+    /// rules that they inherit, or the catalog is unavailable.
     #[boxed]
     pub async fn delete_subscription(&self, name: &str) -> Result<(), Error> {
+        self.delete_subscription_if(name, || self.check_queues_stay_denied(name)).await
+    }
+
+    /// Like [`delete_subscription`](Self::delete_subscription), for a caller that manages the
+    /// feed's queues too: it deletes them next, or has reported who gains access to them.
+    ///
+    /// # Errors
+    /// The subscription does not exist or belongs to a share group, or the catalog is unavailable.
+    #[boxed]
+    pub async fn delete_managed_subscription(&self, name: &str) -> Result<(), Error> {
+        self.delete_subscription_if(name, || Ok(())).await
+    }
+
+    async fn delete_subscription_if(
+        &self,
+        name: &str,
+        check: impl FnOnce() -> Result<(), Error>,
+    ) -> Result<(), Error> {
         let _turn = self.turn().await;
         let call = self.caller.start(Verb::DeleteSubscription, name)?;
-        let call = call.ensure(self.services.feeds.check_not_share(name))?;
+        let call = call.ensure(self.services.feeds.check_not_share(name).and_then(|()| check()))?;
         let result = self.services.log.delete_subscription(name).await;
         call.finish(result)
     }

@@ -4,6 +4,7 @@ use kontiki_access::{
     Authenticator, Credentials, Kind, LoginKind, NewUser, Origin, Right, Rule, RuleSubject,
     feed_may_read,
 };
+use kontiki_state::catalog::{AlterUser, Command};
 
 use super::node::{TestNode, node};
 use super::routes::rule;
@@ -82,6 +83,33 @@ async fn a_token_or_certificate_reaches_only_the_users_that_are_meant_for_it() {
 
     node.session.doubt_user("ann".into()).await.unwrap();
     assert_eq!(readable(&node, "ann", LoginKind::Certificate).await, "b");
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_token_reaches_a_user_that_has_or_had_an_access_key() {
+    let node = node().await;
+    node.session.create_user(user("ann", "", &[])).await.unwrap();
+    node.session.add_rule(rule("allow read topic a")).await.unwrap();
+    assert_eq!(readable(&node, "ann", token()).await, "a");
+    let (id, _) = node.session.create_access_key("ann".into()).await.unwrap();
+    assert_eq!(readable(&node, "ann", token()).await, "");
+    assert_eq!(readable(&node, "ann", LoginKind::Certificate).await, "a");
+    let error = node.session.set_user_origin("ann".into(), Origin::External).await.unwrap_err();
+    assert!(error.detail.contains("access key"), "{error}");
+    node.session.delete_access_key("ann".into(), id).await.unwrap();
+    assert_eq!(readable(&node, "ann", token()).await, "");
+    node.session.set_user_origin("ann".into(), Origin::External).await.unwrap();
+    assert_eq!(readable(&node, "ann", token()).await, "a");
+
+    // Earlier releases added a key without changing the origin.
+    let add_key = Some(("Kold".to_owned(), "secret".to_owned()));
+    let alter = AlterUser { name: "ann".into(), add_key, ..AlterUser::default() };
+    let shards = node.broker.node();
+    shards.call_catalog(Command::AlterUser(alter), shards.default_deadline()).await.unwrap();
+    assert_eq!(readable(&node, "ann", token()).await, "");
+    assert_eq!(authenticator(&node).user_access("ann").user.unwrap().origin, Some(Origin::Local));
+    node.session.delete_access_key("ann".into(), "Kold".into()).await.unwrap();
+    assert_eq!(readable(&node, "ann", token()).await, "");
 }
 
 #[tokio::test(start_paused = true)]

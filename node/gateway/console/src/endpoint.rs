@@ -17,7 +17,7 @@ use crate::options::{Mode, Options};
 use crate::request::{Reply, Route, ViewRequest};
 use crate::response::{JSON, TEXT, build_response, redirect};
 use crate::session::open_session;
-use crate::{assets, dev, errors, guard, scrape, views};
+use crate::{assets, dev, errors, guard, logout, scrape, views};
 
 /// Readiness check. Returns an optional warning for operators if the node is ready, or the reason
 /// why it is not.
@@ -69,7 +69,7 @@ impl HttpEndpoint {
         let route = path.strip_prefix("/api/");
         let route = route.and_then(|path| views::routes().find(|route| route.path == path));
         let method = request.method();
-        let is_post = route.is_some_and(|route| route.needs == Mode::Full)
+        let is_post = route.is_some_and(|route| route.is_post(method))
             || Step::at(path).is_some_and(Step::is_post)
             || path == dev::KAFKA_ADDRESS_PATH
                 && (self.broker)().is_some_and(|broker| broker.open_dev().is_some());
@@ -95,6 +95,7 @@ impl HttpEndpoint {
                     ("why", Some(reason)),
                 ),
             },
+            logout::PATH => logout::respond(request.headers()),
             // Relative URLs need the final slash.
             _ if path == base && assets::file(path).is_none() => redirect(&format!("{base}/")),
             _ => self.console((path, route), request, peer).await,
@@ -193,8 +194,9 @@ impl HttpEndpoint {
             None => Authorization::from_headers(headers)?,
         };
         let credentials = authorization.credentials(peer);
-        // This precedes every renewal of a token, so it must not count as a failed login.
-        if self.login.is_some() && matches!(credentials, Credentials::Missing) {
+        // These precede every renewal of a token or follow a logout, so they are no failed logins.
+        let needs_token = self.login.is_some() && matches!(credentials, Credentials::Missing);
+        if needs_token || logout::is_logged_out(&authorization) {
             return Err(Error::new(Kind::Denied, Code::NOT_AUTHENTICATED, "you are not logged in"));
         }
         Ok(open_session(broker, credentials, peer).await?.0)
@@ -226,7 +228,7 @@ impl HttpEndpoint {
             return build_response(StatusCode::FORBIDDEN, TEXT, format!("{reason}\n"));
         }
         let memory = session.memory();
-        let body = if route.needs < Mode::Full {
+        let body = if head.method != Method::POST {
             None
         } else if guard::is_json(&head.headers) {
             match read_body(body, &memory, BODY_LIMITS).await {
@@ -246,6 +248,10 @@ impl HttpEndpoint {
             ready: &self.ready,
             wants_readable: head.headers.get(PREVIEW_HEADER).is_some_and(|it| it == "readable"),
             can_log_out: self.token(&head.headers).is_some(),
+            has_password: matches!(
+                Authorization::from_headers(&head.headers),
+                Ok(Authorization::Password(..))
+            ),
             read_refusal: refusal(Mode::Read),
             write_refusal: refusal(Mode::Full),
         };

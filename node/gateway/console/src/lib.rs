@@ -10,6 +10,7 @@
 //! | `endpoint`, `session` | routing and authentication |
 //! | `scrape` | who may read `/metrics` |
 //! | `login` | login and logout through OpenID Connect |
+//! | `logout` | logout from a password login |
 //! | `provider`, `keys` | requests to OpenID providers, and fetching their signing keys |
 //! | `response`, `errors` | responses, and the status codes of broker errors |
 //! | `options` | settings |
@@ -34,6 +35,7 @@ mod guard;
 mod keys;
 mod list;
 mod login;
+mod logout;
 mod options;
 mod provider;
 mod request;

@@ -4,6 +4,7 @@
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use http::Method;
 use kontiki_broker::{Broker, Error, Session};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -29,6 +30,8 @@ pub(crate) struct ViewRequest<'a> {
     pub(crate) wants_readable: bool,
     /// Whether the user logged in through single sign-on.
     pub(crate) can_log_out: bool,
+    /// Whether the browser has sent a password.
+    pub(crate) has_password: bool,
     /// The reason why routes with message contents would refuse this browser.
     pub(crate) read_refusal: Option<String>,
     /// The reason why routes that make changes would refuse this browser.
@@ -108,7 +111,16 @@ pub(crate) struct Route {
     pub(crate) path: &'static str,
     /// The mode that the route needs. `Full` routes take POST; the others take GET.
     pub(crate) needs: Mode,
+    /// Whether a GET route takes POST too, for contents that must not be part of a URL.
+    pub(crate) takes_contents: bool,
     pub(crate) handler: Handler,
+}
+
+impl Route {
+    /// Whether the route treats a request with this method as one that must be a POST.
+    pub(crate) fn is_post(&self, method: &Method) -> bool {
+        self.needs == Mode::Full || self.takes_contents && method == Method::POST
+    }
 }
 
 /// Declares a [`Route`]: `route!(Read "queue/messages" => browse)`. The handler is an
@@ -119,6 +131,7 @@ macro_rules! route {
         $crate::request::Route {
             path: $path,
             needs: $crate::options::Mode::$needs,
+            takes_contents: false,
             handler: |request| Box::pin(async move { $handler(request).map(Into::into) }),
         }
     };
@@ -126,6 +139,7 @@ macro_rules! route {
         $crate::request::Route {
             path: $path,
             needs: $crate::options::Mode::$needs,
+            takes_contents: false,
             handler: |request| Box::pin(async move { $handler(request).await.map(Into::into) }),
         }
     };

@@ -130,6 +130,11 @@ impl Authenticator {
             return Err(Error::invalid("origin", origin.name(), "local or external"));
         }
         self.node().require_level(FeatureLevel::LOCAL_USERS, "declaring a user's origin")?;
+        let has_key = self.access().user(&name).is_some_and(|user| !user.keys.is_empty());
+        if origin == Origin::External && has_key {
+            let expected = "a user without an access key: one with a key is always local";
+            return Err(Error::invalid("user", format_args!("{name:?}"), expected));
+        }
         let alter = AlterUser { name, origin: Some(origin), ..AlterUser::default() };
         self.propose_change(Command::AlterUser(alter)).await
     }
@@ -250,12 +255,7 @@ impl Authenticator {
         let id = format!("K{}", URL_SAFE_NO_PAD.encode(random::<15>()));
         let secret = URL_SAFE_NO_PAD.encode(random::<30>());
         let add_key = Some((id.clone(), secret.clone()));
-        self.propose_change(Command::AlterUser(AlterUser {
-            name,
-            add_key,
-            ..AlterUser::default()
-        }))
-        .await?;
+        self.change_keys(AlterUser { name, add_key, ..AlterUser::default() }).await?;
         Ok((id, secret))
     }
 
@@ -265,13 +265,15 @@ impl Authenticator {
     /// The user or key does not exist, or the catalog is unavailable.
     #[boxed]
     pub async fn delete_key(&self, name: String, id: String) -> Result<(), Error> {
-        let remove_key = Some(id);
-        self.propose_change(Command::AlterUser(AlterUser {
-            name,
-            remove_key,
-            ..AlterUser::default()
-        }))
-        .await
+        self.change_keys(AlterUser { name, remove_key: Some(id), ..AlterUser::default() }).await
+    }
+
+    /// Also makes the user local, so that no token reaches it once its last key is gone.
+    async fn change_keys(&self, mut alter: AlterUser) -> Result<(), Error> {
+        self.node().catalog_barrier(self.node().default_deadline()).await?;
+        let origin = self.access().user(&alter.name).and_then(|user| user.origin);
+        alter.origin = (origin == Some(Origin::External)).then_some(Origin::Local);
+        self.propose_change(Command::AlterUser(alter)).await
     }
 
     /// Creates a role.

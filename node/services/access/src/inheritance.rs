@@ -87,6 +87,46 @@ pub fn check_feed_owner(catalog: &Catalog, name: &str, owner: &FeedOwner) -> Res
     Err(Error::invalid("owner", format_args!("{:?}", owner.user), &expected))
 }
 
+/// Returns the queues and streams that lose an inherited denial if the feed `name` is deleted.
+#[must_use]
+pub fn protected_only_by_feed(catalog: &Catalog, name: &str) -> Vec<(Kind, String)> {
+    let (own, others): (Vec<_>, Vec<_>) =
+        restricted_feeds(catalog).into_iter().partition(|feed| feed.name == name);
+    let Some(feed) = own.first() else { return Vec::new() };
+    let others = others.iter().filter(|other| other.queue == feed.queue);
+    let kept: BTreeSet<_> = others.flat_map(|other| other.topics.iter()).collect();
+    let subjects = catalog.access().rules().filter(|it| !it.rule.allow).map(|it| &it.rule.subject);
+    let mut denied: Vec<Grants> = BTreeSet::from_iter(subjects)
+        .into_iter()
+        .map(|own| denials(catalog, |it| it == own || *it == RuleSubject::AllUsers))
+        .collect();
+    denied.retain(|grants| {
+        let mut topics = feed.topics.iter().filter(|topic| !kept.contains(topic));
+        topics.any(|topic| grants.is_denied(Right::Read, Kind::Topic, topic))
+    });
+    let is_exposed = |(kind, name): &(Kind, String)| {
+        denied.iter().any(|grants| !grants.is_denied(Right::Read, *kind, name))
+    };
+    let with_kind = |name: String| {
+        let is_queue = catalog.topic_named(&name)?.queue.is_some();
+        Some((if is_queue { Kind::Queue } else { Kind::Topic }, name))
+    };
+    let names = reachable(catalog, &mut TargetFinder::default(), &feed.queue);
+    names.into_iter().filter_map(with_kind).filter(is_exposed).collect()
+}
+
+/// Returns the deny rules and ACLs of the subjects that `is_included` selects.
+fn denials(catalog: &Catalog, is_included: impl Fn(&RuleSubject) -> bool) -> Grants {
+    let mut denials = Grants::default();
+    for row in catalog.access().rules().filter(|it| !it.rule.allow && is_included(&it.rule.subject))
+    {
+        denials.add(&row.rule);
+        // The rights of a Kafka ACL are not part of its rule.
+        row.acls().iter().for_each(|acl| denials.add(&acl.rule(acl.named_rights())));
+    }
+    denials
+}
+
 fn denial(rights: &[Right], kind: Kind, name: &str) -> Rule {
     let (rights, names) = (Rights::of(rights), ResourceNames::Exact(name.to_owned()));
     Rule { subject: RuleSubject::AllUsers, allow: false, rights, kind: Some(kind), names }
@@ -129,12 +169,7 @@ impl InheritanceCache {
 
 /// Returns the restricted feeds, without the objects that they reach.
 fn restricted_feeds(catalog: &Catalog) -> Vec<RestrictedFeed> {
-    let mut denials = Grants::default();
-    for row in catalog.access().rules().filter(|row| !row.rule.allow) {
-        denials.add(&row.rule);
-        // The rights of a Kafka ACL are not part of its rule.
-        row.acls().iter().for_each(|acl| denials.add(&acl.rule(acl.named_rights())));
-    }
+    let denials = denials(catalog, |_| true);
     if !denials.is_denied_any(Right::Read, Kind::Topic, None) {
         return Vec::new();
     }

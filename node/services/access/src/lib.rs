@@ -74,7 +74,7 @@ pub use self::explain::{Decision, Question, UserAccess};
 pub use self::exposure::{Exposure, Opening};
 pub use self::feeds::{feed_may_read, feed_topics, is_feed_owner_active};
 pub use self::grants::{may_have_role, readable_subjects, readable_topics};
-pub use self::inheritance::check_feed_owner;
+pub use self::inheritance::{check_feed_owner, protected_only_by_feed};
 pub use self::kafka_admin::{ANONYMOUS, SaltedPassword, ScramChange, ScramUser};
 pub use self::options::{Audiences, IssuerOptions, Options};
 pub use self::password::{PASSWORD_BYTES_MIN, is_rabbitmq_hash_of, parse_imported, rabbitmq_hash};

@@ -68,7 +68,8 @@ pub(crate) fn resolve(
         LoginKind::Password | LoginKind::AccessKey => stored_roles(user),
         LoginKind::Token { roles: claimed } => {
             // A provider's account of the same name may belong to somebody else.
-            let is_other = is_reserved || user.is_some_and(User::is_local);
+            let is_other =
+                is_reserved || user.is_some_and(|it| it.is_local() || !it.keys.is_empty());
             let mut roles = if is_other { denials(access, name, user) } else { stored_roles(user) };
             let has_effect = |role: &&String| {
                 let exists = access.has_role(role.strip_prefix(DENY_ONLY).unwrap_or(role));

@@ -41,7 +41,7 @@ pub fn export_row(
     if let Some(user) = user_of(stripped, value)? {
         let is_marked =
             user.password.is_some() && cluster.feature_level >= FeatureLevel::LOST_PASSWORDS;
-        let user = user.with_origin(cluster);
+        let user = user.with_effective_origin(cluster);
         let mut user = if keeps_secrets { user } else { without_secrets(user) };
         user.password = user.password.or(is_marked.then(Password::placeholder));
         *value = codec::encode(VERSION, &user);

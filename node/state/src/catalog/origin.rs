@@ -15,7 +15,8 @@ use super::{Catalog, Cluster, FeatureLevel};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum Origin {
-    /// The user has or had a password, or was declared local. Such a token names somebody else.
+    /// The user has or had a password or an access key, or was declared local. Such a token names
+    /// somebody else.
     #[n(0)]
     Local,
     /// Such a token logs in as this user.
@@ -68,6 +69,17 @@ impl User {
         self
     }
 
+    /// Returns this user of `cluster` with the origin that logins go by. Earlier releases stored
+    /// users with an access key as external, and `apply` must keep doing so when it raises a level.
+    #[must_use]
+    pub(super) fn with_effective_origin(self, cluster: &Cluster) -> Self {
+        let mut user = self.with_origin(cluster);
+        if user.origin == Some(Origin::External) && !user.keys.is_empty() {
+            user.origin = Some(Origin::Local);
+        }
+        user
+    }
+
     pub(super) fn origin_in(&self, cluster: &Cluster) -> Origin {
         // Early releases stored no lineage, but their restored users are older than the cluster.
         let restored_ms = cluster.lineage.as_ref().map(|it| it.era.0.cast_signed());
@@ -88,11 +100,11 @@ impl User {
 }
 
 impl Catalog {
-    /// Returns `user` [with an origin](User::with_origin).
+    /// Returns `user` with the origin that logins go by.
     #[must_use]
     pub fn with_origin(&self, user: &Arc<User>) -> Arc<User> {
-        match self.cluster().filter(|_| user.origin.is_none()) {
-            Some(cluster) => Arc::new(User::clone(user).with_origin(cluster)),
+        match self.cluster().filter(|_| user.origin.is_none_or(|it| it == Origin::External)) {
+            Some(cluster) => Arc::new(User::clone(user).with_effective_origin(cluster)),
             None => Arc::clone(user),
         }
     }

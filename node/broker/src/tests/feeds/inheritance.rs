@@ -99,3 +99,17 @@ async fn a_kafka_acl_is_inherited_like_a_rule() {
     node.session.create_acls(&[acl]).await.unwrap().remove(0).unwrap();
     assert!(!is_permitted(ann(&node, &["allow read any *"]).await.peek("q", 0, 1).await));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_feed_is_not_deleted_while_its_queues_depend_on_it_for_a_denial() {
+    let node = node_with_feed(&[("dead_letter", "parked")]).await;
+    node.create_queue("parked", &[]).await;
+    ann(&node, &["allow read any *", "deny read topic t"]).await;
+    let refusal = async || node.session.delete_subscription("f").await.unwrap_err().detail;
+    assert!(refusal().await.contains(r#"["parked", "q"]"#));
+    ann(&node, &["deny read queue q"]).await;
+    assert!(refusal().await.contains(r#"["parked"]"#));
+    node.session.delete_queue("parked").await.unwrap();
+    node.session.delete_subscription("f").await.unwrap();
+    assert!(!is_permitted(ann(&node, &[]).await.peek("q", 0, 1).await));
+}

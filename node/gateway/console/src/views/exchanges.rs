@@ -15,7 +15,7 @@ use crate::request::{Route, ViewRequest, json, route};
 pub(super) const ROUTES: &[Route] = &[
     route!(Status "exchanges" => sync list),
     route!(Status "exchange" => graph::view),
-    route!(Status "exchange/route" => path::view),
+    Route { takes_contents: true, ..route!(Status "exchange/route" => path::view) },
     route!(Full "exchange/create" => changes::create),
     route!(Full "exchange/delete" => changes::delete),
     route!(Full "exchange/bind" => changes::bind),

@@ -14,6 +14,7 @@ struct SessionView<'a> {
     /// The user's name; null without logins.
     user: Option<&'a str>,
     can_log_out: bool,
+    has_password: bool,
     read_refusal: Option<&'a str>,
     write_refusal: Option<&'a str>,
     /// The reason why the cluster has no data to show: it is a standby, or is being restored.
@@ -26,6 +27,7 @@ fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
         version: env!("CARGO_PKG_VERSION"),
         user: has_logins.then(|| request.session.client().principal().name()),
         can_log_out: request.can_log_out,
+        has_password: has_logins && request.has_password,
         read_refusal: request.read_refusal.as_deref(),
         write_refusal: request.write_refusal.as_deref(),
         refusal: request.session.require_restored().err().map(|error| error.detail),

@@ -97,9 +97,27 @@ async function request<T>(url: string, init: RequestInit, unanswered: string): P
   return send(`api/${url}`, init, unanswered);
 }
 
+/** Replaces the password that the browser remembers with the placeholder of `src/logout.rs`. */
+function forgetPassword(): Promise<void> {
+  return new Promise((resolve, reject) => {
+    // Unlike `fetch`, this can answer a challenge with given credentials.
+    const logout = new XMLHttpRequest();
+    logout.open('GET', `${location.origin}${BASE}/logout`, true, 'logged-out', 'logged-out');
+    logout.timeout = HEARTBEAT_TIMEOUT_MS;
+    logout.onloadend = (): void =>
+      logout.status === 200 ? resolve() : reject(new Error('close the browser to end it.'));
+    logout.send();
+  });
+}
+
 /** Ends the login here, and then at the provider. */
-export async function logOut(): Promise<void> {
-  location.assign((await changeLogin<{ url: string }>('logout')).url);
+export async function logOut(login: {
+  can_log_out: boolean;
+  has_password: boolean;
+}): Promise<void> {
+  if (login.has_password) await forgetPassword();
+  const home = { url: `${location.origin}${BASE}/` };
+  location.assign((login.can_log_out ? await changeLogin<typeof home>('logout') : home).url);
 }
 
 /** Reads `/api/PATH` once. */
@@ -136,14 +154,17 @@ interface PollOptions {
   keepsData?: boolean;
   /** Whether the request detects a failed node: it times out early, and runs in a hidden tab. */
   isHeartbeat?: boolean;
+  /** Whether the parameters have contents, which must stay out of URLs and so out of logs. */
+  hasContents?: boolean;
 }
 
 /** Polls `/api/PATH` while the tab is visible. A null path loads nothing. */
 export function useApi<T>(
   path: string | null,
   params?: Params,
-  { intervalMs = POLL_INTERVAL_MS, keepsData = false, isHeartbeat = false }: PollOptions = {},
+  options: PollOptions = {},
 ): Loading<T> {
+  const { intervalMs = POLL_INTERVAL_MS, keepsData, isHeartbeat, hasContents } = options;
   const url = path && href(path, params);
   const [state, setState] = useState<Loading<T> & { url?: string }>({});
   useEffect(() => {
@@ -161,7 +182,15 @@ export function useApi<T>(
       const timeoutMs = isHeartbeat ? HEARTBEAT_TIMEOUT_MS : READ_TIMEOUT_MS;
       timer = setTimeout(() => current.abort(), timeoutMs);
       try {
-        const data = await get<T>(url, {}, current.signal);
+        const { signal } = current;
+        const [route, query] = url.split('?');
+        const data = await (hasContents
+          ? request<T>(
+              route,
+              { ...postOf(Object.fromEntries(new URLSearchParams(query))), signal },
+              UNANSWERED,
+            )
+          : get<T>(url, {}, signal));
         if (latest !== current) return;
         setState({ url, data, loadedMs: Date.now() });
       } catch (thrown) {
@@ -191,6 +220,6 @@ export function useApi<T>(
       removeEventListener(CHANGED, load);
       document.removeEventListener('visibilitychange', resume);
     };
-  }, [url, intervalMs, isHeartbeat]);
+  }, [url, intervalMs, isHeartbeat, hasContents]);
   return state.url === url || keepsData ? state : {};
 }

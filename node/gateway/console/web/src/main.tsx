@@ -102,8 +102,8 @@ function Console(): VNode {
           )}
         </p>
         <Navigation />
-        {session?.can_log_out && (
-          <button type="button" class="logout" onClick={() => logOut().catch(onLogoutError)}>
+        {(session?.can_log_out || session?.has_password) && (
+          <button type="button" class="logout" onClick={() => logOut(session).catch(onLogoutError)}>
             Log out
           </button>
         )}

@@ -26,6 +26,8 @@ export interface Session {
   user: string | null;
   /** Whether the user logged in through single sign-on. */
   can_log_out: boolean;
+  /** Whether the browser remembers a password for the console. */
+  has_password: boolean;
   /** Null if the user may not describe the cluster. */
   health: Note | null;
   /** The reason why message contents are unavailable. */

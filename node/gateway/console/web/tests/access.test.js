@@ -346,3 +346,24 @@ test('a node that does not respond is named', async (t) => {
   await row(page, 'Mozilla').first().waitFor();
   await check(page, 'connections-node-down');
 });
+
+test('logging out makes the browser forget the password', async (t) => {
+  // The browser answers no challenge by itself, and remembers the password in the first URL.
+  const page = await cluster.open(t, '/livez', { user: '' });
+  const home = new URL(cluster.url('/'));
+  Object.assign(home, { username: 'root', password: PASSWORD });
+  await page.goto(home.href);
+  await page.goto(cluster.url('/queues'));
+  await page.getByText('Logged in as root').waitFor();
+  page.errors = page.errors.filter((it) => !it.includes('@127.0.0.1'));
+  const status = async (path) => {
+    const response = page.waitForResponse(cluster.url(path));
+    await page.goto(cluster.url(path)).catch(() => {});
+    return (await response).status();
+  };
+  const reloaded = page.waitForResponse(cluster.url('/'));
+  await page.getByRole('button', { name: 'Log out' }).click();
+  assert.equal((await reloaded).status(), 401);
+  assert.equal(await status('/api/session'), 401);
+  page.errors = page.errors.filter((it) => !it.includes('@127.0.0.1'));
+});

@@ -65,9 +65,11 @@ test('the diagram shows where a routing key would go, without publishing', async
 
   await page.getByLabel('Headers').fill('currency=EUR');
   await page.getByLabel('Body').fill('{"price": 120}');
+  const urls = [];
+  page.on('request', (request) => urls.push(request.url()));
   await tryKey(page, 'eu.paid');
   await page.getByText('Reaches 3 destinations').waitFor();
-  await page.reload();
+  assert.doesNotMatch([page.url(), ...urls].join(), /price|EUR|paid/);
   await reaches(page, ['ledger', 'payments', 'review', 'shipping']);
   await check(page, 'exchange');
   assert.deepEqual(queues.map(sent), [0, 0, 0, 0]);
@@ -102,7 +104,7 @@ test('long names stay distinct, and a long message is not cut', async (t) => {
     await reaches(page, [`customer-p…otifications-worker-${chosen + 1}`]);
   }
   await check(page, 'exchange-hash');
-  await page.getByRole('link', { name: 'Clear' }).click();
+  await page.getByRole('button', { name: 'Clear' }).click();
   await reaches(page, []);
   assert.equal(await page.getByLabel('Routing key').inputValue(), '');
   await tryKey(page, 'ann');
@@ -110,9 +112,9 @@ test('long names stay distinct, and a long message is not cut', async (t) => {
 
   await page.getByText('Headers and body', { exact: true }).click();
   await page.getByLabel('Body').fill(JSON.stringify({ note: '注'.repeat(2_000) }));
+  const response = page.waitForResponse((it) => it.request().postData()?.includes('注'));
   await tryKey(page, 'ann');
-  await page.getByText('too long to try').waitFor();
-  await reaches(page, []);
+  assert.equal((await response).status(), 200);
   await page.getByRole('button', { name: 'Add binding' }).click();
   assert.equal(await page.getByLabel('Destination name').inputValue(), 'vhost:shop:');
 });

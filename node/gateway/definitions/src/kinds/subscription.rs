@@ -216,7 +216,7 @@ fn missing_source(create: &CreateSubscription, catalog: &Catalog) -> Option<Stri
 fn delete(edit: &mut Edit, name: String, loss: &str) {
     edit.report.data_loss.push(loss.to_owned());
     let command = Command::DeleteSubscription { name: name.clone() };
-    edit.step(command, async move |session| session.delete_subscription(&name).await);
+    edit.step(command, async move |session| session.delete_managed_subscription(&name).await);
 }
 
 impl<const IS_FEED: bool> Object for Subscription<IS_FEED> {

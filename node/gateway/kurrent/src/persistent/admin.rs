@@ -303,7 +303,7 @@ impl Admin {
     ) -> Result<(), Error> {
         for subscription in obsolete {
             let feed = subscription.feed_name(&self.store);
-            allow_missing(self.session.delete_subscription(&feed).await)?;
+            allow_missing(self.session.delete_managed_subscription(&feed).await)?;
         }
         for queue in self.session.queue_infos(&key.prefix(&self.store), "", 0)? {
             let is_current = current.is_some_and(|it| it.uses(&queue.name));

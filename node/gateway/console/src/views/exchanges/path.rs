@@ -38,7 +38,8 @@ struct Step {
 }
 
 pub(super) async fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
-    let Params { name, key, headers, body } = request.params()?;
+    let Params { name, key, headers, body } =
+        if request.body.is_empty() { request.params()? } else { request.input()? };
     let headers = pairs("a header", &headers)?.into_iter();
     let headers =
         headers.map(|(name, value)| Header { name: name.into(), value: Some(value.into()) });

@@ -1,6 +1,7 @@
 // One exchange: where it routes messages, and where a given message would go.
 
 import type { VNode } from 'preact';
+import { useState } from 'preact/hooks';
 import { useApi } from '../../api';
 import { Owner } from '../../components/owner';
 import { Loaded, Page, Section } from '../../components/page';
@@ -11,7 +12,7 @@ import { Bind, Delete, Publish } from './actions';
 import { Bindings, Omissions } from './bindings';
 import { Diagram } from './diagram';
 import { baseKind, type Exchange, findExchange, type Graph, KINDS, type Path } from './graph';
-import { TrialForm, TrialResult } from './trial';
+import { type Trial, TrialForm, TrialResult } from './trial';
 import './exchange.css';
 
 /** Bindings rarely change, and a request can examine many. */
@@ -39,17 +40,16 @@ function Summary({ exchange, graph }: { exchange: Exchange; graph: Graph }): VNo
 }
 
 function Routing({ name, graph }: { name: string; graph: Graph }): VNode {
-  const { key, headers, body, try: isEmptyKey, search } = useQuery();
-  const isActive = Boolean(key || headers || body || isEmptyKey);
-  const message = { name, key, headers, body };
-  const trial = useApi<Path>(isActive ? 'exchange/route' : null, message, {
-    intervalMs: INTERVAL_MS,
-  });
+  const { search } = useQuery();
+  const [message, setMessage] = useState<Trial>();
+  const isActive = message !== undefined;
+  const options = { intervalMs: INTERVAL_MS, hasContents: true };
+  const trial = useApi<Path>(isActive ? 'exchange/route' : null, { name, ...message }, options);
   const isSearching = Boolean(search);
   return (
     <>
       <Section title="Where would a message go?">
-        <TrialForm isActive={isActive} />
+        <TrialForm isActive={isActive} onChange={setMessage} />
         <ErrorText error={trial.error} />
         <div role="status">
           {trial.data && <TrialResult graph={graph} path={trial.data} />}

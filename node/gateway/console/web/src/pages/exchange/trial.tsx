@@ -1,64 +1,48 @@
 // Tries a routing key: the form, and the destinations that a message would reach.
 
 import type { VNode } from 'preact';
-import { useState } from 'preact/hooks';
 import { Field, valuesOf } from '../../components/action';
-import { ErrorText, Name } from '../../components/text';
+import { Name } from '../../components/text';
 import { count, plural } from '../../format';
-import { hrefWith, navigate, useQuery } from '../../router';
 import { findExchange, type Graph, type Path, targetId } from './graph';
 
-/** The message is part of the URL, and a node may refuse a request whose head exceeds 8 KiB. */
-const URL_CHARS_MAX = 7_000;
-const TOO_LONG = new Error(
-  'This message is too long to try. Keep only the parts that filters read.',
-);
-const CLEARED = { key: null, headers: null, body: null, try: null };
 const LISTED_MAX = 20;
 
-export function TrialForm({ isActive }: { isActive: boolean }): VNode {
-  const { key = '', headers = '', body = '' } = useQuery();
-  const [error, setError] = useState<Error>();
+/** The message to try. It is not part of the page's URL, because it may be confidential. */
+export type Trial = Record<'key' | 'headers' | 'body', string>;
+
+interface TrialFormProps {
+  isActive: boolean;
+  onChange: (trial?: Trial) => void;
+}
+
+export function TrialForm({ isActive, onChange }: TrialFormProps): VNode {
   const submit = (event: Event): void => {
     event.preventDefault();
-    const values = valuesOf(event.currentTarget as HTMLFormElement);
-    // An empty routing key is valid, but leaves no parameter in the URL.
-    const url = hrefWith({ ...values, try: values.key ? null : 1 });
-    const fits = url.length <= URL_CHARS_MAX;
-    setError(fits ? undefined : TOO_LONG);
-    // Otherwise the result for the previous message would stay on the page.
-    navigate(fits ? url : hrefWith(CLEARED), { replace: true });
+    onChange(valuesOf(event.currentTarget as HTMLFormElement) as Trial);
   };
   return (
-    <form class="exchange-trial" onSubmit={submit}>
+    <form class="exchange-trial" onSubmit={submit} onReset={() => onChange()}>
       <div class="toolbar">
         <Field label="Routing key">
-          <input name="key" defaultValue={key} autocomplete="off" />
+          <input name="key" autocomplete="off" />
         </Field>
         <button type="submit" class="primary">
           Try
         </button>
-        {isActive && (
-          <a
-            href={hrefWith(CLEARED)}
-            onClick={(event) => event.currentTarget.closest('form')?.reset()}
-          >
-            Clear
-          </a>
-        )}
+        {isActive && <button type="reset">Clear</button>}
       </div>
-      <details open={headers !== '' || body !== '' || Boolean(error) || undefined}>
+      <details>
         <summary>Headers and body</summary>
         <div class="pair">
           <Field label="Headers" hint="One name=value per line.">
-            <textarea name="headers" defaultValue={headers} />
+            <textarea name="headers" />
           </Field>
-          <Field label="Body" hint="For filters. It becomes part of this page's URL.">
-            <textarea name="body" defaultValue={body} />
+          <Field label="Body" hint="For filters.">
+            <textarea name="body" />
           </Field>
         </div>
       </details>
-      <ErrorText error={error} />
     </form>
   );
 }
