@@ -81,8 +81,8 @@ pub struct CreateArgs {
     /// Role to assign: administrator, writer, reader, or a custom role (repeatable)
     #[arg(long = "role", value_name = "ROLE")]
     roles: Vec<String>,
-    /// Do not set a password; the user authenticates with a certificate, token or access key
-    /// (always so for a name with a colon)
+    /// Do not set a password: a token with this name logs in as the user, until it has an access
+    /// key; only a certificate logs in as CN=NAME. A name with a colon never has a password
     #[arg(long, conflicts_with = "new_password_file")]
     no_password: bool,
     #[command(flatten)]
