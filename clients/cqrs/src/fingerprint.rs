@@ -1,7 +1,7 @@
 //! Compares a value with its decoded copy, without requiring `PartialEq`.
 //!
 //! A fingerprint hashes all that `Serialize` reveals, including the parts that JSON omits: the
-//! names of types, nested options, and numbers that are not finite. It ignores the order of a
+//! names of types and nested options. A number that is not finite has none. It ignores the order of a
 //! sequence or map, because two equal hash sets iterate in different orders.
 
 use std::hash::{DefaultHasher, Hash, Hasher as _};
@@ -17,11 +17,21 @@ pub(crate) fn ensure_same<T: Serialize>(value: &T, decoded: &T) -> Result<(), Er
     match (value.serialize(Fingerprint), decoded.serialize(Fingerprint)) {
         (Ok(before), Ok(after)) if before == after => Ok(()),
         _ => Err(Error::Invalid(format!(
-            "this {} would load as a different value: check it for untagged enums, nested \
-             options, and numbers that are not finite",
+            "this {} would load as a different value: check it for untagged enums and nested \
+             options",
             std::any::type_name::<T>()
         ))),
     }
+}
+
+/// Fails if `value` has a number that JSON would store as `null`.
+pub(crate) fn ensure_finite<T: Serialize>(value: &T) -> Hashed<()> {
+    value.serialize(Fingerprint).map(drop)
+}
+
+fn finite(number: f64) -> Hashed<f64> {
+    let error = || ser::Error::custom(format_args!("it has the number {number}, which JSON lacks"));
+    if number.is_finite() { Ok(number) } else { Err(error()) }
 }
 
 fn hash(value: impl Hash) -> u64 {
@@ -79,8 +89,8 @@ impl Serializer for Fingerprint {
         serialize_u32(value: u32) => hash(value);
         serialize_u64(value: u64) => hash(value);
         serialize_u128(value: u128) => hash(value);
-        serialize_f32(value: f32) => hash(value.to_bits());
-        serialize_f64(value: f64) => hash(value.to_bits());
+        serialize_f32(value: f32) => hash(finite(value.into())?.to_bits());
+        serialize_f64(value: f64) => hash(finite(value)?.to_bits());
         serialize_char(value: char) => hash(value);
         serialize_str(value: &str) => hash(value);
         serialize_bytes(value: &[u8]) => hash(value);
@@ -205,7 +215,6 @@ mod tests {
     #[test]
     fn a_value_that_loads_as_another_is_detected() {
         assert!(!is_kept(&HashMap::from([(1, vec![Entry::Debit(Debit(50))])])));
-        assert!(!is_kept(&Some(f64::INFINITY)));
         assert!(!is_kept(&Some(None::<u8>)));
     }
 

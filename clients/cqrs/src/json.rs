@@ -9,6 +9,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::Error;
+use crate::fingerprint::ensure_finite;
 
 /// Decodes an event as the variant of `E` that has the name of its type.
 ///
@@ -27,7 +28,8 @@ pub fn decode_event<E: DeserializeOwned>(event: &v1::Event) -> Result<E, Error> 
 }
 
 pub(crate) fn encode<T: Serialize>(value: &T) -> Result<Bytes, Error> {
-    serde_json::to_vec(value).map(Bytes::from).map_err(|error| unencodable::<T>(&error))
+    let data = ensure_finite(value).and_then(|()| serde_json::to_vec(value));
+    data.map(Bytes::from).map_err(|error| unencodable::<T>(&error))
 }
 
 /// Decodes a value; `subject` names it in the error.
@@ -38,7 +40,8 @@ pub(crate) fn decode<T: DeserializeOwned>(subject: &str, data: &[u8]) -> Result<
 
 /// Returns the name of an enum's variant, and its fields; `{}` if it has none.
 pub(crate) fn encode_variant<T: Serialize>(value: &T) -> Result<(String, Bytes), Error> {
-    let value = serde_json::to_value(value).map_err(|error| unencodable::<T>(&error))?;
+    let value = ensure_finite(value).and_then(|()| serde_json::to_value(value));
+    let value = value.map_err(|error| unencodable::<T>(&error))?;
     if let Value::String(name) = value {
         return Ok((name, Bytes::from_static(b"{}")));
     }
@@ -101,6 +104,13 @@ mod tests {
             assert_eq!(encode_variant(&event).unwrap(), (name.to_owned(), Bytes::from(data)));
             assert_eq!(decode_variant::<Event>(name, data.as_bytes()).unwrap(), event);
         }
+    }
+
+    #[test]
+    fn a_number_that_would_be_stored_as_null_is_refused() {
+        assert!(encode(&[Some(f64::NAN)]).unwrap_err().to_string().contains("NaN"));
+        assert!(encode_variant(&Ok::<_, ()>(Some(f32::INFINITY))).is_err());
+        assert_eq!(encode(&[Some(1.5), None]).unwrap(), "[1.5,null]");
     }
 
     #[test]

@@ -259,12 +259,16 @@ impl<'a> Reader<'a> {
                 && projection.is_none_or(|it| it.includes(&event.content))
         };
         let (mut received, mut discarded, mut replaced) = (Vec::new(), Vec::new(), Vec::new());
+        let mut foreign = Vec::new();
         for message in messages {
-            match offsets::event(store, &message).filter(is_selected) {
-                Some(event) => received.push((event, message)),
-                None => discarded.push(message.receipt),
+            match offsets::event(store, &message) {
+                Some(event) if is_selected(&event) => received.push((event, message)),
+                Some(_) => discarded.push(message.receipt),
+                None => foreign.push(message.receipt),
             }
         }
+        // A message that was sent directly to the queue has no other copy.
+        self.settle(foreign, Action::Reject, None);
         let delivers = self.freshness.check(&member.session, store, &received).await;
         for ((event, message), delivers) in received.into_iter().zip(delivers.map_err(status)?) {
             let Message { receipt, lease_until_ms, failed, .. } = message;

@@ -1,5 +1,7 @@
 //! The order of retries, the connections of a subscription, and its checkpoint.
 
+use kontiki_broker::queues::{NewMessage, Send};
+
 use super::*;
 
 impl Fixture {
@@ -93,4 +95,14 @@ async fn only_a_settled_link_is_a_checkpoint_of_a_category() {
     it.update(|changed| changed.start = settings::Start::At(0)).await;
     it.append("a-2", 1).await;
     assert_eq!(it.connect(1).await.take(1, wire::NackAction::Skip).await, ["0@a-2"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_message_that_is_not_an_event_is_parked() {
+    let it = Box::pin(Fixture::on("s", "RoundRobin")).await;
+    let messages = vec![NewMessage { body: "misdirected".into(), ..NewMessage::default() }];
+    let send = Send { queue: it.find().await.queue, messages, timeout: Duration::from_secs(30) };
+    Box::pin(it.session.send(send)).await.unwrap();
+    let _consumer = it.connect(1).await;
+    it.wait_for(0, 1).await;
 }
