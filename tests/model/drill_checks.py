@@ -5,6 +5,7 @@ import dataclasses
 import json
 from collections.abc import Iterator
 
+import events
 import offsets
 import queue_readers
 from checks import Failure, equal, require
@@ -75,16 +76,20 @@ def await_retention(world: World) -> None:
     native.delete_topic(name)
 
 
-def check_restored(drill: Drill, world: World, snapshot: Snapshot, has_grace: bool = True) -> None:
+def check_restored(
+    drill: Drill, world: World, snapshot: Snapshot, is_planned: bool = False
+) -> None:
     """Requires that a restored or promoted cluster has the snapshot after retention has run."""
     snapshot.load(world)
+    if not is_planned:
+        events.follow_restore(world, drill.position_max)
     if snapshot.leased:
         check_returned(drill, world, snapshot.leased)
     await_retention(world)
     check_everything(world)
     for topic in world.topics.values():
         offsets.check_lag(world, topic)
-    queue = world.queues.get(EXPIRING_QUEUE) if has_grace else None
+    queue = None if is_planned else world.queues.get(EXPIRING_QUEUE)
     if queue and queue.messages and queue.settings["retention_ms"] != "-1" and drill.clock_s:
         if drill.clock_s - snapshot.clock_s_max > DAY_S:
             equal("expired", "a receive", world.clients.native.receive(queue.name), [])
@@ -103,6 +108,7 @@ def restore_command(drill: Drill, backup: Backup, target: str = "") -> list[str]
 
 def rehearse(drill: Drill, backup: Backup) -> None:
     site = drill.scratch
+    drill.note_positions()
     site.found(drill.clock_s)
     world = World(site, "", drill.patience_s, settle)
     with contextlib.closing(site), contextlib.closing(world.clients):
@@ -110,6 +116,7 @@ def rehearse(drill: Drill, backup: Backup) -> None:
         check_restored_rights(drill, site, backup.snapshot.rights, f"restored from {backup.name}")
         try:
             check_restored(drill, world, backup.snapshot)
+            events.check_resumes(world, drill.position_max)
         except Failure as failure:
             raise Failure("restored", f"{backup.name}: {failure}") from None
     drill.reached["backups restored"] += 1

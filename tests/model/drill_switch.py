@@ -118,8 +118,11 @@ def await_writes(drill: Drill, writes: list[Write], site: Site) -> None:
     drill.eventually(accepts_all)
 
 
-def adopt(drill: Drill, writes: list[Write]) -> None:
+def adopt(drill: Drill, writes: list[Write], is_planned: bool) -> None:
     """Adds the stored writes to the model. They must include each acknowledged one."""
+    store, skipped_to = events.get_store(drill), events.skipped_to(drill)
+    if is_planned:
+        equal("position", "the last skipped position after a switch", skipped_to, store.skipped_to)
     found = {
         TOPIC: [it.payload for it in topic_readers.fetch_grpc(drill, TOPIC, 0, False)],
         QUEUE: [queue_readers.payload_of(it.message) for it in queue_readers.peek(drill, QUEUE)],
@@ -135,7 +138,9 @@ def adopt(drill: Drill, writes: list[Write]) -> None:
         elif write.target == QUEUE:
             drill.queues[QUEUE].send(write.message, None)
         else:
-            events.get_store(drill).append(STREAM, [payload], None)
+            if write.site is drill.cluster:
+                store.skipped_to = skipped_to
+            store.append(STREAM, [payload], None)
     lost = [it.payload for it in absent.values() if it.acknowledged_s]
     require(not lost, "lost", f"{len(lost)} acknowledged writes are missing, such as {lost[:3]}")
 
@@ -264,15 +269,15 @@ def switch(
         if primary is drill.cluster:
             drill.spare.check_counters()
             drill.spare.destroy()
-            adopt(drill, writes)
+            adopt(drill, writes, is_planned)
             return
         if backs_up_fenced and is_planned:
             check_fenced_backup(drill)
         drill.move_to_spare()
-        adopt(drill, writes)
+        adopt(drill, writes, is_planned)
         if not copies_secrets:
             take_over_rights(drill, drill.rights, reissues)
-        check_restored(drill, drill, drill.snapshot(), has_grace=not is_planned)
+        check_restored(drill, drill, drill.snapshot(), is_planned)
 
 
 def switch_under_load(

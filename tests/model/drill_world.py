@@ -172,6 +172,8 @@ class Drill(World):
         # The time that the drill has skipped.
         self.clock_s = self.clock_s_max = 0
         self.generation = 0
+        # The highest position of an event when a cluster was last replaced or restored.
+        self.position_max = 0
         self.backups: dict[str, Backup] = {}
         # The kind of damage, by path.
         self.damaged: dict[str, str] = {}
@@ -201,7 +203,11 @@ class Drill(World):
         self.clients.close()
         self.clients = Clients(self.cluster, 1)
 
+    def note_positions(self) -> None:
+        self.position_max = max(self.position_max, self.store.head if self.store else 0)
+
     def move_to_spare(self) -> None:
+        self.note_positions()
         self.cluster, self.spare = self.spare, self.cluster
         self.disconnect()
         self.spare.check_counters()

@@ -71,12 +71,18 @@ class Store:
     events: list[Event] = field(default_factory=list)
     # Changes and deletions of streams take positions too.
     head: int = 0
+    # The positions up to this one are not given to new events, because a restore has skipped them.
+    skipped_to: int = 0
+
+    @property
+    def next_position(self) -> int:
+        return max(self.head, self.skipped_to) + 1
 
     def append(self, name: str, payloads: list[Payload], tag: str | None) -> None:
         stream = self.streams[name]
         stream.is_deleted = False
         for payload in payloads:
-            self.head += 1
+            self.head = self.next_position
             event = Event(payload, len(stream.events), self.head, tag)
             stream.events.append(event)
             self.events.append(event)

@@ -42,8 +42,35 @@ def any_protocol(draw: Draw) -> str:
 def get_store(world: World) -> Store:
     if world.store is None:
         world.clients.native.events().create()
-        world.store = Store(int(settings.MESSAGE_BYTES_MAX[0]))
+        world.store = Store(int(settings.MESSAGE_BYTES_MAX[0]), skipped_to=skipped_to(world))
     return world.store
+
+
+def skipped_to(world: World) -> int:
+    """Returns the position before the first one of a new store. It depends on a restore's time."""
+    native, name = world.clients.native, world.prefix + "empty-store"
+    native.events(name).create()
+    position = native.events(name).append(kontiki.NewEvent("first", "Noted")).position
+    native.delete_topic(name)
+    return position - 1
+
+
+def follow_restore(world: World, position_max: int) -> None:
+    """Requires that new events follow every position that any earlier cluster has issued."""
+    skipped = skipped_to(world)
+    detail = f"positions continue after {skipped}, but {position_max} was issued before the restore"
+    require(position_max <= skipped < 2**53, "position", detail)
+    if world.store:
+        world.store.skipped_to = skipped
+
+
+def check_resumes(world: World, kept: int) -> None:
+    """Requires that a read model with this position from before a restore gets a new event."""
+    store, native = get_store(world), world.clients.native.events()
+    appended = native.append(kontiki.NewEvent("after-restore", "Noted")).position
+    equal("position", "the first position after a restore", appended, store.next_position)
+    found = [it.position for it in native.read(start=kept + 1) if it.position > store.head]
+    equal("position", f"the new events after position {kept}", found, [appended])
 
 
 def read_model(world: World) -> ReadModel:
@@ -264,7 +291,7 @@ def alter_stream(world: World, stream: str, changes: Settings) -> None:
         read_stream(world, stream)
     # A request that changes nothing may take no position.
     head = native.head()
-    require(head - store.head in (0, 1), "position", f"{head} follows {store.head}")
+    require(head in (store.head, store.next_position), "position", f"{head} follows {store.head}")
     store.head = head
 
 
@@ -290,7 +317,7 @@ def delete_stream(world: World, stream: str, tombstone: bool, via: str) -> None:
         client = world.clients.kurrentdb
         delete = client.tombstone_stream if tombstone else client.delete_stream
         delete(stream, current_version=len(model.events) - 1)
-    store.head += 1
+    store.head = store.next_position
     model.hide_before(len(model.events))
     model.is_deleted, model.is_tombstoned = True, tombstone
 

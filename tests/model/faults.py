@@ -3,6 +3,7 @@
 import json
 import shutil
 
+import events
 from clients import Clients
 from cluster import NODES
 from plan import operation
@@ -59,3 +60,4 @@ def back_up_and_restore(world: World) -> None:
     world.cluster.command("backup", "restore", str(backups), "--allow-expiry")
     world.cluster.wait_until_healthy()
     world.clients = Clients(world.cluster, world.clients.node)
+    events.follow_restore(world, world.store.head if world.store else 0)

@@ -37,6 +37,7 @@ mod events_append;
 mod events_read;
 mod events_read_cleanup;
 mod events_read_polls;
+mod events_restore;
 mod events_rights;
 mod exchanges;
 mod failover;

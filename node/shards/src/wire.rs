@@ -13,6 +13,7 @@ mod timing;
 
 use bytes::Bytes;
 use kontiki_state::codec::{self, Undecodable};
+use kontiki_state::partition::Jumps;
 use kontiki_state::queue::RedriveTask;
 use kontiki_storage::id::NodeId;
 use minicbor::{Decode, Encode};
@@ -435,7 +436,7 @@ pub enum SizePart {
 }
 
 /// The start offset, end offset and size of a partition's log.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Size {
     #[n(0)]
     pub log_start_offset: u64,
@@ -446,6 +447,8 @@ pub struct Size {
     /// The last stable offset, if it is below the high watermark.
     #[n(3)]
     pub last_stable_offset: Option<u64>,
+    #[cbor(n(4), with = "kontiki_state::codec::unset", has_nil)]
+    pub jumps: Jumps,
 }
 
 /// The error for one partition of a request; the other partitions may have succeeded.

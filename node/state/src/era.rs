@@ -3,8 +3,9 @@
 //!
 //! The backup's counters do not cover those ids, and one backup may be restored several times. So
 //! each restore starts an "era", identified by the time of the restore, and counters jump to a
-//! value derived from that time. Offsets cannot jump, so message ids and receipts include the era
-//! in which the message was stored.
+//! value derived from that time. So do the offsets of an event store, at its next append. Other
+//! offsets do not jump, so message ids and receipts include the era in which the message was
+//! stored.
 
 use kontiki_storage::id::Offset;
 use minicbor::{Decode, Encode};
@@ -70,6 +71,10 @@ pub struct Lineage {
     /// that were then deleted. The backup may use the same ids. `None` if there were none.
     #[n(2)]
     pub reused_below: Option<u64>,
+    /// The lowest offset of a new event in any store, so that it follows the events that a restore
+    /// has lost. `None` if no restore has set one.
+    #[n(3)]
+    pub event_offset_min: Option<u64>,
 }
 
 /// For each restore from a backup, the offset from which a queue's messages were stored after that

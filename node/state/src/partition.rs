@@ -1,5 +1,5 @@
 //! The partitions of a data shard: logs of record batches with dense offsets, except where log
-//! compaction has removed records.
+//! compaction has removed records, or an event store has [jumped](Jumps).
 //!
 //! [`Partitions`] is the state machine. It holds every partition's metadata in memory, but no
 //! batches and only a bounded cache of producer sequences. Readers use [`read`], which works
@@ -13,6 +13,7 @@ mod compaction;
 pub mod erasure;
 pub mod events;
 mod hooks;
+mod jumps;
 mod kind;
 pub mod lookups;
 mod machine;
@@ -36,6 +37,7 @@ pub use self::compaction::{
     SweepEnd,
 };
 pub use self::hooks::QueueHooks;
+pub use self::jumps::Jumps;
 pub use self::kind::PartitionKind;
 pub use self::machine::{DELETION_MARKER_TTL_MS, Partitions};
 pub use self::position::{ExpiredRange, Position};

@@ -263,7 +263,7 @@ impl Partition<'_> {
             for row in &page {
                 let batch = decode_batch(self.space.shard, row)?;
                 let times = (batch.row.running_max_timestamp, batch.row.append_time);
-                survey.runs.extend(self.run(next, batch.base_offset, times));
+                survey.runs.extend(self.runs(next, batch.base_offset, times));
                 survey.first.get_or_insert(batch.base_offset);
                 survey.batches += 1;
                 survey.bytes += batch.row.payload.len() as u64;
@@ -271,14 +271,17 @@ impl Partition<'_> {
             }
         }
         let times = (self.state.running_max_timestamp, self.now_ms);
-        survey.runs.extend(self.run(next, self.state.log_end_offset, times));
+        survey.runs.extend(self.runs(next, self.state.log_end_offset, times));
         Ok(survey)
     }
 
-    fn run(&self, from: Offset, to: Offset, times: (i64, i64)) -> Option<Run> {
-        let rows = key::batches(self.space, self.id, from, to);
-        let is_lost = self.gaps.iter().any(|gap| gap.overlaps(&rows));
-        is_lost.then_some(Run { offsets: from.0..to.0, times })
+    /// Returns the offsets between two batches whose rows may be lost.
+    fn runs(&self, from: Offset, to: Offset, times: (i64, i64)) -> impl Iterator<Item = Run> {
+        self.state.jumps.used(from.0..to.0).filter_map(move |offsets| {
+            let rows =
+                key::batches(self.space, self.id, Offset(offsets.start), Offset(offsets.end));
+            self.gaps.iter().any(|gap| gap.overlaps(&rows)).then_some(Run { offsets, times })
+        })
     }
 
     fn copy_readable(&self, source: &dyn View, offsets: Range<u64>) -> Result<(), Error> {

@@ -249,6 +249,11 @@ pub struct Evidence {
     pub load: Option<LoadRecord>,
     /// The backup and restore. Only simulations with the `restore` profile have one.
     pub restore: Option<RestoreRecord>,
+    /// Whether the restored cluster has the feature level that makes the positions of events jump.
+    pub positions_jump: bool,
+    /// The highest position of an event that the old cluster has reported, even after the backup.
+    /// Set only in the evidence of a restored cluster whose positions jump.
+    pub old_head: u64,
     /// The time from which the feature level makes releasing the last attempt end a message.
     pub last_release_counts_from: Ms,
     /// The time from which the feature level makes nodes store a retried publish once.

@@ -4,6 +4,7 @@
 //! features start only then, on the topics and queues that the backup holds.
 
 use futures_util::future::{AbortHandle, abortable};
+use kontiki_state::catalog::FeatureLevel;
 
 use super::{CLIENTS_MS, Run};
 use crate::check::Violation;
@@ -80,6 +81,9 @@ impl Run {
         for kill in self.restartable.iter().filter_map(|client| client.kill.as_ref()) {
             kill.abort();
         }
+        // The new cluster may be at any level of the upgrade.
+        self.evidence.positions_jump =
+            self.cluster.params.upgrade.first >= FeatureLevel::POSITION_JUMPS;
         let now = self.cluster.now();
         self.evidence.restore = Some(self.restore.record(|times| {
             // The backup of a fenced cluster stands for its whole life.

@@ -92,7 +92,9 @@ fn unread_offsets(
     next: u64,
 ) -> Option<(u64, Range<u64>)> {
     let id = topic.partitions.get(partition as usize)?.partition.0;
-    let (start, end) = sample.range(id)?;
+    let (records, end) = sample.size(id)?;
+    // An event store's log start never moves, and its jumps take offsets beyond its records.
+    let start = if topic.settings().event_store { 0 } else { end.saturating_sub(records) };
     Some((id, start.max(next).min(end)..end))
 }
 
@@ -181,7 +183,7 @@ fn positions(sample: &Sample, topic: &Topic, report: &GroupTopic) -> Vec<(u64, P
         let id = topic.partitions.get(partition as usize)?.partition.0;
         let committed = (offset, report.since_ms.get(at).copied().unwrap_or(0));
         let committed = report.uncommitted.binary_search(&partition).is_err().then_some(committed);
-        let (expired, log_end) = (sample.expired(id), sample.range(id)?.1);
+        let (expired, log_end) = (sample.expired(id), sample.size(id)?.1);
         Some((id, Position { partition, committed, reading: Reading::Stopped, expired, log_end }))
     };
     report.partitions.iter().zip(&report.offsets).enumerate().filter_map(position).collect()
@@ -247,7 +249,8 @@ fn topic_lag(
     let (has_members, mut unread) = (group.members > 0, Vec::new());
     let count = |(&partition, &offset): (&u32, &u64)| {
         let (id, Range { start, end }) = unread_offsets(sample, topic, partition, offset)?;
-        let records = sample.backlogs.get(&(id, start)).copied().unwrap_or(end - start);
+        let records_max = sample.size(id)?.0.min(end - start);
+        let records = sample.backlogs.get(&(id, start)).copied().unwrap_or(records_max);
         if records > 0 && !report.is_former {
             let may_be_skipped =
                 has_members && report.uncommitted.binary_search(&partition).is_ok();

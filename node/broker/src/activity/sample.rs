@@ -40,8 +40,8 @@ struct NodeReport {
     /// Lag in records and the timestamp of the oldest unacknowledged record, by subscription.
     lag: HashMap<u64, (u64, i64)>,
     attached: HashSet<String>,
-    /// Log start offset and high watermark, by partition id.
-    ranges: HashMap<u64, (u64, u64)>,
+    /// Number of records and high watermark, by partition id.
+    sizes: HashMap<u64, (u64, u64)>,
     /// Ids of the partitions in which not every offset has a record.
     sparse: HashSet<u64>,
     /// The partitions in which something has expired, by id.
@@ -86,7 +86,7 @@ impl NodeReport {
             let Partition { topic, records, bytes, queue, id, end_offset, is_sparse, .. } = one;
             self.sparse.extend(is_sparse.then_some(id));
             if let Some(end) = end_offset {
-                self.ranges.insert(id, (end.saturating_sub(records), end));
+                self.sizes.insert(id, (records, end));
             }
             if let Some(queue) = queue {
                 self.queues.insert(topic, (queue, bytes));
@@ -264,10 +264,11 @@ impl Sample {
         })
     }
 
-    /// Returns a partition's log start offset and high watermark. After a leader change, two nodes
+    /// Returns a partition's number of records and high watermark. After a leader change, two nodes
     /// may report on it.
-    pub(super) fn range(&self, partition: u64) -> Option<(u64, u64)> {
-        self.reports.values().filter_map(|report| report.ranges.get(&partition)).max().copied()
+    pub(super) fn size(&self, partition: u64) -> Option<(u64, u64)> {
+        let all = self.reports.values().filter_map(|report| report.sizes.get(&partition));
+        all.max_by_key(|(records, end)| (*end, end.saturating_sub(*records))).copied()
     }
 
     /// Returns what has expired in a partition.

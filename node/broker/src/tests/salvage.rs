@@ -14,6 +14,8 @@ use kontiki_storage::key::{self, Space};
 use kontiki_storage::memory::{Disk, MemoryEngine};
 use kontiki_storage::{Engine as _, Error, Family, View as _, WriteBatch};
 
+use super::events_read::{STORE, append};
+use super::events_restore::{backup_of_two, restored};
 use super::node::{TestNode, eventually, node, record};
 use crate::produce::Record;
 use crate::queues::{Action, Settle};
@@ -103,6 +105,17 @@ async fn the_batches_of_a_deleted_topic_stay_consecutive() {
     own.put((key::partition(own.space, own.id), deleting.encode()));
     own.fill(&own.lose(1), 0).unwrap();
     assert!(own.row(1).is_some() && own.state().batches == 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_offsets_of_a_jump_are_not_lost_batches() {
+    let node = restored(&Box::pin(backup_of_two()).await.1, 1).await;
+    append(&node, "a").await;
+    let own = Replica::of(&node, STORE);
+    own.lose(0);
+    let end = own.state().log_end_offset;
+    own.fill(&[key::batches(own.space, own.id, Offset(0), end)], i64::MAX).unwrap();
+    assert!(own.row(0).is_some() && own.state().batches == 2);
 }
 
 #[tokio::test(start_paused = true)]

@@ -41,8 +41,7 @@ async fn count(session: &Session, definition: &Definition) -> Option<String> {
     let Definition::Topic(topic) = definition else { return None };
     let partitions = session.describe_topic(&topic.name()).await.ok()?.partitions;
     let sizes = partitions.iter().map(|partition| partition.size);
-    let counts =
-        sizes.map(|size| size.map(|it| it.high_watermark.saturating_sub(it.log_start_offset)));
+    let counts = sizes.map(|size| size.map(|it| it.records));
     // Compaction and transactions leave offsets without a record.
     Some(format!("records: up to {}", counts.sum::<Option<u64>>()?))
 }

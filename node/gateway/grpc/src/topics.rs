@@ -189,6 +189,7 @@ mod tests {
             log_start_offset: 4,
             high_watermark: 9,
             last_stable_offset: 6,
+            records: 5,
             bytes: 100,
         };
         let partitions = vec![

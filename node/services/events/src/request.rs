@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use kontiki_state::event_filter::{EventFilter, TextMatch};
+pub use kontiki_state::partition::Jumps;
 pub use kontiki_state::partition::events::{StreamRow, StreamStatus};
 use minicbor::{Decode, Encode};
 
@@ -269,6 +270,9 @@ pub struct Page {
     /// The number of removals so far, if the whole store was read with a `complete_from` of 0.
     #[n(5)]
     pub removals: u64,
+    /// The offsets that the store has skipped. An event's position is its offset plus one.
+    #[cbor(n(6), with = "kontiki_state::codec::unset", has_nil)]
+    pub jumps: Jumps,
 }
 
 /// A request for the next events of a subscription.

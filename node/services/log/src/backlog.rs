@@ -2,8 +2,8 @@
 //! gaps of compaction take offsets, but do not count. Records of open transactions do.
 //!
 //! A count reads batch rows and no payloads. Each request has a budget of rows, beyond which every
-//! offset counts, so a result is never too low. Full pages of rows are cached, so that repeated
-//! counts of a long backlog become exact, and then read only its two ends.
+//! offset counts that no jump has skipped, so a result is never too low. Full pages of rows are
+//! cached, so that repeated counts of a long backlog become exact, and then read only its two ends.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -130,7 +130,7 @@ impl<'a> Counter<'a> {
             }
         }
         if next < to {
-            total.records += to.0 - next.0;
+            total.records += state.jumps.count_used(next.0..to.0);
             if total.oldest_ms.is_none() {
                 let first = self.batches(id, state, next, 1)?.and_then(|(mut all, _)| all.pop());
                 total.oldest_ms = first.map(|batch| batch.row.append_time);

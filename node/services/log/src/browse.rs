@@ -18,6 +18,7 @@ use std::time::Duration;
 pub use kontiki_filter::Meta;
 pub use kontiki_shards::filters::{ScanFilter, YieldBudget, verdict};
 use kontiki_shards::{Error, NameFilter, Routing, boxed};
+use kontiki_state::partition::Jumps;
 use tokio::time::Instant;
 
 pub use self::cursor::PARTITIONS_MAX;
@@ -65,25 +66,38 @@ impl Log {
             cursor.omitted = Omitted { unavailable: 0, withheld: 0, ..cursor.omitted };
         }
         self.clamp(browse, &mut cursor, is_starting).await?;
+        let jumps = &self.jumps(&browse.topic).await?;
         // This cannot fail, because the semaphore is never closed.
         let _permit = self.browsing.acquire().await;
-        let before = cursor.remaining();
-        let (step, ranges) = (Step { log: self, browse, reader }, &mut cursor.ranges);
+        let before = cursor.remaining(jumps);
+        let (step, ranges) = (Step { log: self, browse, reader, jumps }, &mut cursor.ranges);
         let mut page = match browse.origin {
             Origin::Oldest | Origin::Offset(_) | Origin::Time(_) => step.forward(ranges).await?,
             Origin::Newest => step.backward(ranges).await?,
             Origin::Live => step.live(ranges).await?,
         };
-        page.scanned = before - cursor.remaining();
+        page.scanned = before - cursor.remaining(jumps);
         page.omitted = cursor.omitted;
         if is_live {
             return Ok(BrowsePage { next: Some(cursor.encode()), ..page });
         }
         cursor.ranges.retain(|range| range.length() > 0);
         let has_started_all = cursor.next_partition >= end;
-        page.remaining = has_started_all.then(|| cursor.remaining());
+        page.remaining = has_started_all.then(|| cursor.remaining(jumps));
         page.next = (!has_started_all || !cursor.ranges.is_empty()).then(|| cursor.encode());
         Ok(page)
+    }
+
+    /// Returns the offsets that a topic has skipped. Only an event store has any.
+    #[boxed]
+    async fn jumps(self: &Arc<Self>, topic: &str) -> Result<Jumps, Error> {
+        let store = self.node.catalog.read(|catalog| {
+            let topic = catalog.topic_named(topic).filter(|it| it.settings().event_store)?;
+            topic.partitions.first().map(|at| (at.shard, vec![(at.partition, ())]))
+        });
+        let Some(store) = store else { return Ok(Jumps::default()) };
+        let mut sizes = self.sizes(&[store].into(), Instant::now() + OFFSETS_TIMEOUT).await;
+        sizes.pop_first().map_or_else(|| Ok(Jumps::default()), |(_, size)| Ok(size?.jumps))
     }
 
     /// Returns the first partition of a scan, and the one after its last.

@@ -105,6 +105,8 @@ pub struct PartitionSize {
     pub high_watermark: u64,
     /// The first offset of the oldest open transaction, or else the high watermark.
     pub last_stable_offset: u64,
+    /// An upper bound on the number of records, because markers and compacted offsets count.
+    pub records: u64,
     /// Bytes of the stored batches.
     pub bytes: u64,
 }

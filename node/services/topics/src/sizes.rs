@@ -64,6 +64,7 @@ impl Topics {
             log_start_offset: size.log_start_offset,
             high_watermark: size.high_watermark,
             last_stable_offset: size.last_stable_offset.unwrap_or(size.high_watermark),
+            records: size.jumps.count_used(size.log_start_offset..size.high_watermark),
             bytes: size.bytes,
         };
         Ok(sizes.into_iter().map(|part| part.ok().map(size)).collect())
@@ -130,6 +131,7 @@ pub(crate) async fn serve(reading: &ReadContext<'_>, ids: &[u64]) -> Result<Read
         bytes: state.bytes,
         last_stable_offset: Some(state.last_stable_offset().0)
             .filter(|stable| *stable < state.log_end_offset.0),
+        jumps: state.jumps,
     };
     let parts = states.into_iter().map(|state| state.map(size).into()).collect();
     Ok(Response::Sizes(parts).into())

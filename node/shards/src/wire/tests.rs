@@ -54,7 +54,13 @@ fn responses() -> [(Response, &'static str); 3] {
         last_stable_offset: None,
         counted: None,
     };
-    let size = Size { log_start_offset: 1, high_watermark: 2, bytes: 3, last_stable_offset: None };
+    let size = Size {
+        log_start_offset: 1,
+        high_watermark: 2,
+        bytes: 3,
+        last_stable_offset: None,
+        jumps: Jumps::default(),
+    };
     [
         (
             Response::Fetched(vec![FetchedPart::Done(fetched), Err(error).into()]),

@@ -87,7 +87,7 @@ impl RemovedTombstones {
 /// The progress of log compaction in a partition.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
 pub struct CompactionState {
-    /// Gaps between batches are legal below this offset. It never decreases, even if the cleanup
+    /// Any gap between batches is legal below this offset. It never decreases, even if the cleanup
     /// policy changes.
     #[cbor(n(0), with = "crate::codec::id")]
     pub compacted_to: Offset,
@@ -190,11 +190,11 @@ impl PartitionState {
         })
     }
 
-    /// Whether compaction can explain missing offsets directly below `end`. It never removes the
-    /// log's last record.
-    pub(crate) fn allows_gap_before(&self, end: Offset) -> bool {
-        end < self.log_end_offset
-            && self.compaction.as_ref().is_some_and(|state| end <= state.compacted_to)
+    /// Whether compaction and jumps can explain that the offsets `from..to` are missing. Neither
+    /// leaves a gap at the log's end.
+    pub(crate) fn allows_gap(&self, from: Offset, to: Offset) -> bool {
+        let compacted_to = self.compaction.as_ref().map_or(Offset(0), |state| state.compacted_to);
+        to < self.log_end_offset && self.jumps.count_used(from.max(compacted_to).0..to.0) == 0
     }
 
     /// Updates the clean bytes after the batch at `base_offset` changed its size from `old` to

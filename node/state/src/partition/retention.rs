@@ -91,9 +91,9 @@ pub(super) fn remove_head(
         for stored in rows {
             let oldest = decode(space.shard, &stored)?;
             // A gap between batches is normal in a queue, which removes settled batches in any
-            // order. In a topic, it is corruption unless compaction made it.
+            // order. In a topic, it is corruption unless compaction or a jump made it.
             if oldest.base_offset != state.first_base_offset && !state.kind.is_queue() {
-                if !state.allows_gap_before(oldest.base_offset) {
+                if !state.allows_gap(state.first_base_offset, oldest.base_offset) {
                     let detail =
                         format!("partition {id} has a gap at offset {}", state.first_base_offset);
                     return Err(Error::corrupt_row(space.shard, "batch", detail));

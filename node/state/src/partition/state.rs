@@ -7,6 +7,7 @@ use minicbor::{Decode, Encode};
 
 use crate::codec;
 use crate::partition::compaction::CompactionState;
+use crate::partition::jumps::Jumps;
 use crate::partition::kind::PartitionKind;
 use crate::partition::mirror::MirrorProgress;
 use crate::partition::moves::MoveState;
@@ -172,6 +173,9 @@ pub struct PartitionState {
     /// When `expired_to` last advanced, in milliseconds since 1970; 0 if that is unknown.
     #[cbor(n(21), with = "crate::codec::unset", has_nil)]
     pub expired_ms: i64,
+    /// The offsets that an event store has skipped after restores.
+    #[cbor(n(22), with = "crate::codec::unset", has_nil)]
+    pub jumps: Jumps,
 }
 
 impl PartitionState {
@@ -200,6 +204,7 @@ impl PartitionState {
             grace_end: 0,
             expired_to: 0,
             expired_ms: 0,
+            jumps: Jumps::default(),
         }
     }
 
@@ -223,10 +228,10 @@ impl PartitionState {
         }
     }
 
-    /// Returns the number of offsets between the log start and the log end. This is an upper bound
-    /// on the number of readable records, and exact unless the log was compacted.
+    /// Returns the number of offsets between the log start and the log end, without the jumps. This
+    /// is an upper bound on the number of readable records, and exact unless the log was compacted.
     pub fn records(&self) -> u64 {
-        self.log_end_offset.0 - self.log_start_offset.0
+        self.jumps.count_used(self.log_start_offset.0..self.log_end_offset.0)
     }
 
     /// The leader epoch of the last batch; `None` when nothing was ever written.
@@ -324,6 +329,7 @@ impl PartitionState {
             && empty == (self.first_base_offset == self.log_end_offset)
             && (!empty || self.bytes == 0)
             && self.epochs.len() <= EPOCHS_KEPT
+            && self.jumps.is_consistent(self.log_end_offset.0)
             && self.lookups.is_none_or(|index| index.next <= self.log_end_offset)
             && self.epochs.is_sorted_by(|a, b| a.term < b.term && a.start <= b.start)
             && self.compaction.as_ref().is_none_or(|compaction| compaction.is_consistent(self))

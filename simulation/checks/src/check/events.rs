@@ -20,6 +20,7 @@ pub(super) use self::conditions::EVENTS_CONDITIONS_HELD;
 pub(super) use self::conflicts::EVENTS_CONFLICTS_TRUE;
 pub(super) use self::feed::EVENTS_FEED_EXACT;
 pub(super) use self::finish::EVENTS_FINISH;
+pub(super) use self::log::highest_position;
 pub(super) use self::model::EVENTS_MODEL_EXACT;
 pub(super) use self::order::EVENTS_IN_REAL_TIME_ORDER;
 pub(super) use self::reads::EVENTS_READS_LINEARIZABLE;

@@ -193,6 +193,6 @@ async fn a_restored_store_keeps_its_tombstones_limits_and_ids() {
     assert_eq!((repeat.duplicate, repeat.position), (true, 4));
     assert!(revisions(&store, "deleted").await.is_empty());
     let next = Box::pin(store.append(one("deleted", "d", Expected::NoStream))).await.unwrap();
-    assert_eq!(next.position, head + 1);
+    assert!(next.position > head + 1_000_000, "it follows all events that may be lost");
     assert_eq!(revisions(&store, "deleted").await, [3]);
 }

@@ -275,7 +275,7 @@ impl VirtualHost {
             let topic = self.session.describe_topic(&queue.native).await?;
             let size = topic.partitions.first().and_then(|first| first.size);
             let size = size.ok_or_else(|| Error::unknown_topic(&queue.native))?;
-            (size.high_watermark.saturating_sub(size.log_start_offset), 0)
+            (size.records, 0)
         } else {
             let described = self.session.describe_queue(&queue.native).await?;
             (described.available, described.consumers)

@@ -16,12 +16,13 @@ use futures_util::future::{BoxFuture, OptionFuture};
 use kontiki_raft::Shard;
 use kontiki_shards::leader_read::ReadContext;
 use kontiki_shards::{Admission, Code, Error, Kind, Node, ProposeOptions, Routing, WriteWindow};
+use kontiki_state::catalog::Catalog;
 use kontiki_state::partition::events::AppendEvents;
 use kontiki_state::partition::events::read::EventIndex;
 use kontiki_state::partition::{self, read};
 use kontiki_state::shard;
 use kontiki_state::transaction::{self, Step, TransactionId};
-use kontiki_storage::id::{PartitionId, ShardId};
+use kontiki_storage::id::{Offset, PartitionId, ShardId};
 use kontiki_storage::key::index::IndexKeys;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -153,6 +154,24 @@ impl Target {
         let (deadline, started) = (self.node.default_deadline(), Instant::now());
         ReadContext { node: &self.node, replica: &self.replica, deadline, started }
     }
+
+    /// Returns the lowest offset that a new event may have.
+    async fn offset_min(&self) -> Result<Offset, Error> {
+        let reading = self.reading();
+        let restore = reading.read_rows(shard::restore_progress);
+        let era = reading.check_corruption(restore).await?.and_then(|it| it.era);
+        let lineage = |catalog: &Catalog| catalog.cluster()?.lineage.clone();
+        // A catalog copy from before the restore lacks the minimum. A barrier for every appender
+        // would stop appends while the catalog has no leader.
+        let is_current = self.node.catalog.read(|catalog| {
+            catalog.partition(self.partition).is_some() && lineage(catalog).map(|it| it.era) >= era
+        });
+        if !is_current {
+            self.node.catalog_barrier(reading.deadline).await?;
+        }
+        let offset_min = self.node.catalog.read(lineage).and_then(|it| it.event_offset_min);
+        Ok(Offset(offset_min.unwrap_or(0)))
+    }
 }
 
 /// Runs an appender until it is idle or fails. The next request then starts a new one.
@@ -213,11 +232,13 @@ impl<'a> Appender<'a> {
         barrier.map_err(|error| if error.kind == Kind::Unknown { interrupted() } else { error })?;
         let state = target.reading().states(&[target.partition.0]).await?.pop();
         let state = state.unwrap_or_else(|| Err(interrupted()))?;
+        let offset_min = Box::pin(target.offset_min()).await?;
         let [first_token @ .., _, _, _, _, _, _, _, _] = target.node.random();
+        let first_token = u64::from_be_bytes(first_token);
         Ok(Self {
             target,
             term,
-            pending: Pending::new(target.partition, &state, u64::from_be_bytes(first_token)),
+            pending: Pending::new(target.partition, &state, offset_min, first_token),
             proposals: VecDeque::new(),
             bytes: 0,
             answers: VecDeque::new(),

@@ -39,6 +39,8 @@ pub(super) struct Pending {
     partition: PartitionId,
     /// The offset of the next event.
     pub(super) end: u64,
+    /// The offset of the first batch until that is finished, if it is beyond the log end.
+    jump_to: Option<Offset>,
     /// The append time of the open batch, or else of the last one.
     time_ms: i64,
     /// The token of the last finished batch.
@@ -55,10 +57,17 @@ pub(super) struct Pending {
 }
 
 impl Pending {
-    pub(super) fn new(partition: PartitionId, state: &PartitionState, token: u64) -> Self {
+    /// No new event gets an offset below `offset_min`.
+    pub(super) fn new(
+        partition: PartitionId,
+        state: &PartitionState,
+        offset_min: Offset,
+        token: u64,
+    ) -> Self {
         Self {
             partition,
-            end: state.log_end_offset.0,
+            end: state.log_end_offset.max(offset_min).0,
+            jump_to: (state.log_end_offset < offset_min).then_some(offset_min),
             time_ms: state.running_max_timestamp,
             previous: state.event_token,
             token,
@@ -140,7 +149,11 @@ impl Pending {
         let (token, previous) = (self.token, self.previous.replace(self.token));
         self.token = token.wrapping_add(1);
         self.records.reserve(header.bytes as usize);
-        Ok((AppendEvents { append, previous, token, streams, events }, records.into_bytes()))
+        let jump_to = self.jump_to.take();
+        Ok((
+            AppendEvents { append, previous, token, streams, events, jump_to },
+            records.into_bytes(),
+        ))
     }
 
     /// Forgets an applied command, whose events end at offset `end`.

@@ -358,6 +358,7 @@ impl<'a> PageBuilder<'a> {
         };
         let next = next.map(|number| number + self.snapshot.cursor_shift());
         let (head, stream) = (self.snapshot.head(), self.snapshot.stream);
-        Ok((Summary { positions: self.positions, next, head, stream, ..Summary::default() }, batch))
+        let (positions, jumps) = (self.positions, self.snapshot.state.jumps.clone());
+        Ok((Summary { positions, next, head, stream, jumps, ..Summary::default() }, batch))
     }
 }

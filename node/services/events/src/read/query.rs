@@ -10,7 +10,7 @@ use kontiki_shards::{Error, peer_requests};
 use minicbor::{Decode, Encode};
 
 use crate::event::Event;
-use crate::request::{Page, Read, Removed, StreamRow};
+use crate::request::{Jumps, Page, Read, Removed, StreamRow};
 
 /// Maximum number of events in a page.
 pub(super) const LIMIT_MAX: u32 = 10_000;
@@ -50,6 +50,8 @@ pub(super) struct Summary {
     pub(super) removed: Option<Vec<Removed>>,
     #[n(5)]
     pub(super) removals: Option<u64>,
+    #[cbor(n(6), with = "kontiki_state::codec::unset", has_nil)]
+    pub(super) jumps: Jumps,
 }
 
 impl Summary {
@@ -62,7 +64,7 @@ impl Summary {
 
 /// Decodes the response of [`Summary::with_batch`].
 pub(super) fn decode_page(summary: Summary, mut payloads: Vec<Bytes>) -> Result<Page, Error> {
-    let Summary { positions, next, head, stream, removed, removals } = summary;
+    let Summary { positions, next, head, stream, removed, removals, jumps } = summary;
     let mut events = Vec::with_capacity(positions.len());
     if let Some(bytes) = payloads.pop() {
         let records = Batch::from_verified(bytes, &STORED_LIMITS)?.records(&STORED_LIMITS)?;
@@ -74,7 +76,7 @@ pub(super) fn decode_page(summary: Summary, mut payloads: Vec<Bytes>) -> Result<
         return Err(Error::internal("a page of events has fewer records than positions"));
     }
     let (removed, removals) = (removed.unwrap_or_default(), removals.unwrap_or(0));
-    Ok(Page { events, next, head, stream, removed, removals })
+    Ok(Page { events, next, head, stream, removed, removals, jumps })
 }
 
 /// Returns the cursor of the next event that is appended to a source. `stream` is the source's

@@ -1,6 +1,7 @@
 //! The state of a scan. The client keeps it between parts, as text.
 
 use kontiki_shards::Error;
+use kontiki_state::partition::Jumps;
 
 use super::request::Omitted;
 
@@ -77,8 +78,9 @@ impl Cursor {
         self.next_partition = self.next_partition.max(end);
     }
 
-    pub(super) fn remaining(&self) -> u64 {
-        self.ranges.iter().map(Range::length).fold(0, u64::saturating_add)
+    pub(super) fn remaining(&self, jumps: &Jumps) -> u64 {
+        let counts = self.ranges.iter().map(|range| jumps.count_used(range.from..range.to));
+        counts.fold(0, u64::saturating_add)
     }
 }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use kontiki_shards::Error;
+use kontiki_state::partition::Jumps;
 
 use super::cursor::{Range, WINDOW_FIRST};
 use super::read::{Reader, Window, merge};
@@ -20,6 +21,8 @@ pub(super) struct Step<'a> {
     pub(super) log: &'a Arc<Log>,
     pub(super) browse: &'a Browse,
     pub(super) reader: Reader<'a>,
+    /// The offsets that take no room in a window, and do not count as skipped records.
+    pub(super) jumps: &'a Jumps,
 }
 
 impl Step<'_> {
@@ -34,7 +37,8 @@ impl Step<'_> {
     }
 
     pub(super) async fn backward(mut self, ranges: &mut [Range]) -> Result<BrowsePage, Error> {
-        let start = |range: &Range| range.to.saturating_sub(range.window).max(range.from);
+        let jumps = self.jumps;
+        let start = |range: &Range| jumps.rewind(range.to, range.window).max(range.from);
         let mut windows = windows(ranges, start);
         self.reader.fill(self.log, &mut windows).await?;
         let mut has_shrunk = false;
@@ -43,7 +47,8 @@ impl Step<'_> {
                 // The newest records of this window were not reached.
                 window.found.clear();
                 has_shrunk |= range.window > 1;
-                let (read, all) = (window.next - start(range), range.to - start(range));
+                let [read, all] =
+                    [window.next, range.to].map(|to| jumps.count_used(start(range)..to));
                 range.window = (read / 2).max(all / SHRINKAGE_MAX).max(1);
             }
         }
@@ -69,14 +74,15 @@ impl Step<'_> {
         let active = ranges.iter().filter(|range| range.length() > 0).count().max(1) as u64;
         let is_selective = key.is_some() || filter.is_some() || search.is_some();
         let span = if is_selective { LIVE_OFFSETS_MAX / active } else { 2 * *max as u64 };
-        let start = |range: &Range| range.to.saturating_sub(span).max(range.from);
+        let jumps = self.jumps;
+        let start = |range: &Range| jumps.rewind(range.to, span).max(range.from);
         let mut windows = windows(ranges, start);
         self.reader.fill(self.log, &mut windows).await?;
         let records = merge(&mut windows, *max, true);
         let mut skipped = 0_u64;
         for (range, window) in ranges.iter_mut().zip(windows) {
             let left_out = window.displaced + window.found.len() as u64;
-            skipped = skipped.saturating_add(start(range) - range.from + left_out);
+            skipped = skipped.saturating_add(jumps.count_used(range.from..start(range)) + left_out);
             range.from = window.next;
         }
         Ok(BrowsePage { records, skipped, ..BrowsePage::default() })

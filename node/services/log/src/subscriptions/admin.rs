@@ -347,7 +347,10 @@ impl Log {
                     Ok((position.clamp(first, end), end))
                 }
             };
-            let records = outcome.as_ref().map_or(0, |(position, end)| end - position);
+            let records = match (&outcome, sizes.get(id)) {
+                (Ok((position, end)), Some(Ok(size))) => size.jumps.count_used(*position..*end),
+                (Err(_), _) | (Ok(_), Some(Err(_)) | None) => 0,
+            };
             let topic = Arc::clone(&part.topic);
             Lag { topic, partition: part.number, outcome, records, oldest_ms: None }
         };
@@ -376,7 +379,7 @@ impl Log {
         }
     }
 
-    async fn sizes(
+    pub(crate) async fn sizes(
         self: &Arc<Self>,
         partitions: &ByShard<()>,
         deadline: Instant,

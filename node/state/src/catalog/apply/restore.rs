@@ -158,7 +158,8 @@ fn finish(
         let era = era.after(backup.lineage.as_ref().map_or(Era::FIRST, |lineage| lineage.era));
         skip_ids(&mut catalog.counters, era);
         contents.topics.values_mut().for_each(|topic| begin_era(topic, era, ends));
-        Lineage { origin_id: backup.origin_id().to_owned(), era, reused_below }
+        let event_offset_min = event_offset_min(&current, &backup, era);
+        Lineage { origin_id: backup.origin_id().to_owned(), era, reused_below, event_offset_min }
     });
     for mut row in contents.schemas.into_values() {
         if let (Row::Ids(ids), Some(lineage)) = (&mut row, &lineage) {
@@ -206,6 +207,16 @@ fn skip_ids(counters: &mut Counters, era: Era) {
     {
         *counter = era.first_id().max(*counter);
     }
+}
+
+/// Returns [`Lineage::event_offset_min`]. A planned switch loses no event, so it only keeps the
+/// minimum of an earlier restore, which a store without an append since then has yet to reach.
+fn event_offset_min(current: &Cluster, backup: &Cluster, era: Era) -> Option<u64> {
+    let is_planned = current.switch.is_some_and(|decision| decision.is_accepted);
+    if is_planned || current.feature_level < FeatureLevel::POSITION_JUMPS {
+        return backup.lineage.as_ref()?.event_offset_min;
+    }
+    Some(era.first_id())
 }
 
 fn begin_era(topic: &mut Topic, era: Era, ends: &QueueEnds) {

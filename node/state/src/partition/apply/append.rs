@@ -176,6 +176,25 @@ pub fn perform(
     store(machine, context, *partition, header, new)
 }
 
+/// Makes a valid append begin at `to`. Call this directly before [`perform`], with an offset that
+/// has passed [`can_jump`].
+pub(crate) fn jump(state: &mut PartitionState, term: u64, new: &mut ValidAppend<'_>, to: Offset) {
+    // The epoch begins at the backup's end, which Kafka consumers beyond it are told.
+    state.enter_epoch(state.epoch(term));
+    let from = state.log_end_offset;
+    new.next_offset = Offset(to.0 + (new.next_offset.0 - from.0));
+    state.jumps.push(from.0..to.0);
+    state.log_end_offset = to;
+    if state.batches == 0 {
+        state.first_base_offset = to;
+    }
+}
+
+/// Whether a batch of `record_count` records can begin at `to`, after skipping some offsets.
+pub(crate) fn can_jump(state: &PartitionState, to: Offset, record_count: u32) -> bool {
+    state.log_end_offset < to && advance(to, record_count).is_some()
+}
+
 fn check_payload<'a>(
     payloads: &'a [PayloadRef],
     payload: u16,

@@ -40,6 +40,10 @@ pub struct AppendEvents {
     /// The events, in order.
     #[n(4)]
     pub events: Vec<EventEntry>,
+    /// The offset of the first event, if it is beyond the log end. See
+    /// [`Lineage::event_offset_min`](crate::era::Lineage::event_offset_min).
+    #[cbor(n(5), with = "crate::codec::id")]
+    pub jump_to: Option<Offset>,
 }
 
 /// The state of a stream after an append.
@@ -96,7 +100,7 @@ pub fn check<'a>(
     context: &mut Context<'a>,
     command: &AppendEvents,
 ) -> Result<ValidAppend<'a>, ApplyError> {
-    let AppendEvents { append, previous, streams, events, .. } = command;
+    let AppendEvents { append, previous, streams, events, jump_to, .. } = command;
     let state = machine.live_log(append.partition)?;
     if !state.settings.event_store {
         return Err(Rejection::invalid("partition", append.partition, "an event store").into());
@@ -108,6 +112,7 @@ pub fn check<'a>(
     }
     let is_well_formed = u32::try_from(events.len()) == Ok(append.header.record_count)
         && append.header.producer.is_none()
+        && jump_to.is_none_or(|to| append::can_jump(state, to, append.header.record_count))
         && events.iter().all(|event| event.stream < streams.len());
     // The proposer has applied the store's size limit to each of the batch's appends.
     match append::check(machine, context, append, AppendSource::Queue)? {
@@ -123,10 +128,13 @@ pub fn perform(
     machine: &mut Partitions,
     mut context: Context<'_>,
     command: &AppendEvents,
-    valid: ValidAppend<'_>,
+    mut valid: ValidAppend<'_>,
 ) -> BatchAppendReply {
     let (partition, time_ms) = (command.append.partition, command.append.header.max_timestamp);
     let keys = IndexKeys { space: machine.space(), partition };
+    if let Some(to) = command.jump_to {
+        append::jump(machine.row_mut(partition), context.stamp.term, &mut valid, to);
+    }
     let reply = append::perform(machine, context.reborrow(), &command.append, valid);
     machine.row_mut(partition).event_token = Some(command.token);
     machine.put(partition, context.batch);

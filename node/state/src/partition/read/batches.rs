@@ -36,7 +36,7 @@ pub enum BatchReadPlan {
 
 /// Returns the batches from offset `from` up to the log end in `state`. Read `state` no later than
 /// `view`. Batches that retention removed in between count as below the log start. Gaps that
-/// compaction made are skipped.
+/// compaction or a jump made are skipped.
 ///
 /// # Errors
 /// Fails on a storage error. Any other gap in the log is reported as corruption.
@@ -126,7 +126,8 @@ pub fn dense_from(state: &PartitionState) -> Offset {
     if state.has_transactions() {
         return state.log_end_offset;
     }
-    state.compaction.as_ref().map_or(Offset(0), |compaction| compaction.compacted_to)
+    let compacted_to = state.compaction.as_ref().map_or(Offset(0), |it| it.compacted_to);
+    compacted_to.max(Offset(state.jumps.end()))
 }
 
 struct Selection {
@@ -168,8 +169,8 @@ struct GapCheck<'a> {
 
 impl GapCheck<'_> {
     /// Whether the missing offsets `from..to` begin below the log start, or their partition is
-    /// deleted. Returns false if the range is empty or was compacted, and otherwise reports
-    /// corruption.
+    /// deleted. Returns false if the range is empty, compacted or skipped by a jump, and otherwise
+    /// reports corruption.
     fn is_deleted(&mut self, from: Offset, to: Offset) -> Result<bool, Error> {
         if from == to {
             return Ok(false);
@@ -179,7 +180,7 @@ impl GapCheck<'_> {
         }
         match &self.current {
             Some(state) if from >= state.log_start_offset && state.is_live() => {
-                if from < to && state.allows_gap_before(to) {
+                if from < to && state.allows_gap(from, to) {
                     return Ok(false);
                 }
                 let detail = format!("partition {} has no batch containing offset {from}", self.id);

@@ -1,11 +1,12 @@
 //! Tests of appends to an event store: its index rows, stale commands, units of work and backups.
 
 use bytes::Bytes;
-use kontiki_storage::Family;
 use kontiki_storage::engine::Order;
 use kontiki_storage::id::{Offset, SegmentId, ShardId, TopicId};
+use kontiki_storage::key;
 use kontiki_storage::key::index::{EventRowKind, IndexKeys, event_row_kind};
 use kontiki_storage::payload::{PayloadLocation, PayloadRef};
+use kontiki_storage::{Family, WriteBatch};
 
 use super::any_order::check_rows;
 use super::compaction::ID;
@@ -16,6 +17,7 @@ use crate::partition::events::{
     AppendEvents, EventEntry, EventRow, EventTags, IdDigest, IdRow, StreamRow, StreamStatus,
     StreamUpdate, watch_id,
 };
+use crate::partition::read::{BatchReadPlan, FetchLimit, batches_from};
 use crate::partition::{Append, Attributes, BatchHeader, Command, Partitions};
 use crate::rejection::Rejection;
 use crate::settings::{Settings, UNLIMITED};
@@ -95,7 +97,7 @@ impl Store {
         };
         let append = Append { partition: ID, payload: 0, header, leader_term: Some(1) };
         let (previous, token) = (state.event_token, state.log_end_offset.0 + 100);
-        AppendEvents { append, previous, token, streams: updates, events }
+        AppendEvents { append, previous, token, streams: updates, events, jump_to: None }
     }
 
     pub(super) fn apply(&mut self, command: AppendEvents) -> shard::Outcome {
@@ -187,6 +189,34 @@ fn an_append_indexes_its_events_and_notifies_only_its_streams() {
     let expected = IdRow { offset: Offset(2), revision: 1, fingerprint: 7 };
     assert_eq!(index.id(&id(2)).unwrap(), Some(expected));
     check_rows(&store.shard);
+}
+
+#[test]
+fn a_jump_leaves_a_gap_that_hides_no_missing_batch() {
+    let mut store = Store::new();
+    store.append("a");
+    store.append("a");
+    let mut jump = |to| {
+        let command = AppendEvents { jump_to: Some(Offset(to)), ..store.command("aa") };
+        store.apply(command).is_ok()
+    };
+    assert_eq!([1, 2, u64::MAX, 1 << 50].map(&mut jump), [false, false, false, true]);
+    assert_eq!(store.events("a"), [(0, 0), (1, 1), (2, 1 << 50), (3, (1 << 50) + 1)]);
+    store.shard.reload();
+    let (state, space) = (store.shard.log(), store.index().keys.space);
+    assert_eq!(state.records(), 4);
+    let read = |store: &Store, from| {
+        let limit = FetchLimit { bytes_max: u64::MAX, rows_max: 9 };
+        let plan = batches_from(&store.shard.rows, space, ID, &state, Offset(from), limit).ok()?;
+        let BatchReadPlan::Batches(batches) = plan else { panic!("{plan:?}") };
+        Some(batches.len())
+    };
+    assert_eq!([0, 2, 77].map(|from| read(&store, from)), [Some(3), Some(1), Some(1)]);
+
+    let mut loss = WriteBatch::new();
+    loss.delete(Family::State, key::batch(space, ID, Offset(1)));
+    store.shard.rows.write(loss);
+    assert_eq!(read(&store, 0), None);
 }
 
 #[test]

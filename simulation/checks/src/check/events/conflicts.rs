@@ -24,7 +24,10 @@ fn check<'a>(log: &Log<'a>) -> Result<(), Finding<'a>> {
             continue;
         };
         let (from, to) = (log.head_min(done.op.invoked), log.head_max(done.returned));
-        if !(from..=to).any(|head| conflicts.iter().all(|it| is_true(log, spec, it, head))) {
+        if !log
+            .changes(from..=to)
+            .any(|head| conflicts.iter().all(|it| is_true(log, spec, it, head)))
+        {
             let text = format!(
                 "append {} was refused with {conflicts:?}, which is no conflict at any position \
                  from {from} to {to}",

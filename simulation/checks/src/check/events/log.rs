@@ -1,9 +1,11 @@
 //! Reconstructs a store's complete log from the final read and the appends in the history.
 //!
 //! A position without an event is a gap: it belongs to a system event. A gap that no acknowledged
-//! deletion explains may or may not be a deletion, so the limited stream has two possible states.
+//! deletion explains may or may not be a deletion, so the limited stream has several possible
+//! states. The positions that a restore has skipped are no gaps.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 
 use crate::check::{Evidence, Violation};
 use crate::history::events::{
@@ -11,6 +13,11 @@ use crate::history::events::{
     StoredEvent, StreamState,
 };
 use crate::history::{Call, Ms, Op, OpResponse};
+
+/// Only a restore leads to positions above this one.
+const JUMPED_MIN: u64 = 1 << 32;
+/// A jump skips the positions up to a multiple of this.
+const JUMP_ALIGNMENT: u64 = 1 << 10;
 
 /// The operation that shows a violation, and its description.
 pub(super) type Finding<'a> = (&'a Op, String);
@@ -53,6 +60,11 @@ pub(super) struct Log<'a> {
     /// The positions of acknowledged deletions.
     deletions: BTreeSet<u64>,
     gaps: BTreeSet<u64>,
+    /// The gaps, and the position after the last known one before a jump. Nothing shows whether
+    /// the backup ended with a deletion there.
+    possible_gaps: BTreeSet<u64>,
+    /// The time of a restore, and [`Evidence::old_head`].
+    old_head: (Ms, u64),
 }
 
 /// Runs the check with this name, if the history has a final read.
@@ -74,6 +86,43 @@ fn completed(op: &Op) -> Option<Completed<'_>> {
     let Call::Events(call) = &op.call else { return None };
     let (returned, OpResponse::Events(response)) = op.response()? else { return None };
     Some(Completed { op, call, returned, response })
+}
+
+/// Returns the highest position in the responses to these operations, or 0.
+pub(in crate::check) fn highest_position<'a>(ops: impl Iterator<Item = &'a Op>) -> u64 {
+    ops.filter_map(completed).filter_map(|it| it.position()).max().unwrap_or(0)
+}
+
+impl Completed<'_> {
+    /// Returns the highest position that the response reports.
+    fn position(&self) -> Option<u64> {
+        match self.response {
+            EventsResponse::Appended { position, .. }
+            | EventsResponse::Deleted(position)
+            | EventsResponse::Page { head: position, .. } => Some(*position),
+            EventsResponse::Followed { events, .. } => events.last().map(|event| event.position),
+            EventsResponse::Duplicate
+            | EventsResponse::Conflicts { .. }
+            | EventsResponse::Count(_)
+            | EventsResponse::Finished(_) => None,
+        }
+    }
+}
+
+/// Returns the gaps up to `head`, and the position after the last `known` one before a jump.
+fn find_gaps(
+    events: &BTreeMap<u64, StoredEvent>,
+    known: &BTreeSet<u64>,
+    head: u64,
+) -> (BTreeSet<u64>, Option<u64>) {
+    let is_gap = |position: &u64| !events.contains_key(position);
+    if head < JUMPED_MIN {
+        return ((1..=head).filter(is_gap).collect(), None);
+    }
+    let before = known.range(..JUMPED_MIN).next_back().copied().unwrap_or(0);
+    let after = known.range(JUMPED_MIN..).next().copied().unwrap_or(head).min(head);
+    let skipped_to = (after - 1) / JUMP_ALIGNMENT * JUMP_ALIGNMENT;
+    ((1..=before).chain(skipped_to + 1..=head).filter(is_gap).collect(), Some(before + 1))
 }
 
 fn possible_appends(ops: &[Op]) -> BTreeMap<u64, Append<'_>> {
@@ -125,9 +174,22 @@ impl<'a> Log<'a> {
             let EventsResponse::Deleted(position) = it.response else { return None };
             Some(*position)
         });
-        let deletions = deletions.collect();
-        let gaps = (1..=last.head).filter(|position| !events.contains_key(position)).collect();
-        Some(Self { finish, last, completed, appends, events, deletions, gaps })
+        let deletions: BTreeSet<u64> = deletions.collect();
+        let known = events.keys().chain(&deletions).copied().collect();
+        let (gaps, unknown) = find_gaps(&events, &known, last.head);
+        let possible_gaps = gaps.iter().copied().chain(unknown).collect();
+        let old_head = (evidence.restore.map_or(0, |it| it.replaced_at), evidence.old_head);
+        Some(Self {
+            finish,
+            last,
+            completed,
+            appends,
+            events,
+            deletions,
+            gaps,
+            possible_gaps,
+            old_head,
+        })
     }
 
     /// Returns the stored appends, each with the position of its first event.
@@ -139,16 +201,22 @@ impl<'a> Log<'a> {
         self.gaps.contains(&position)
     }
 
+    /// Returns the first of `heads`, and each later one at which the store may have changed.
+    pub(super) fn changes(&self, heads: RangeInclusive<u64>) -> impl Iterator<Item = u64> {
+        let positions = self.events.keys().chain(&self.possible_gaps).copied();
+        std::iter::once(*heads.start()).chain(positions).filter(move |it| heads.contains(it))
+    }
+
     /// Returns a stream as it was when the store ended at `head`: first with the acknowledged
-    /// deletions only, then as if every gap were a deletion.
-    pub(super) fn stream(&self, stream: &str, head: u64) -> [StreamView; 2] {
+    /// deletions only, then as if every possible gap were a deletion, then every certain one.
+    pub(super) fn stream(&self, stream: &str, head: u64) -> [StreamView; 3] {
         let last_up_to = |position: u64| {
             let mut events = self.events.range(..=position).map(|(_, event)| event);
             let last = events.rfind(|event| event.stream == stream);
             last.map_or((0, 0), |event| (event.revision + 1, event.position))
         };
         let (count, position) = last_up_to(head);
-        [&self.deletions, &self.gaps].map(|deletions| {
+        [&self.deletions, &self.possible_gaps, &self.gaps].map(|deletions| {
             let mut first_visible = 0;
             if stream == LIMITED_STREAM {
                 let deleted = deletions.range(..=head).next_back().map(|at| last_up_to(*at).0);
@@ -168,17 +236,13 @@ impl<'a> Log<'a> {
     /// Returns the highest position that any client had observed before `time`.
     pub(super) fn head_min(&self, time: Ms) -> u64 {
         let earlier = self.completed.iter().filter(|it| it.returned < time);
-        let observed = earlier.filter_map(|it| match it.response {
-            EventsResponse::Appended { position, .. }
-            | EventsResponse::Deleted(position)
-            | EventsResponse::Page { head: position, .. } => Some(*position),
-            EventsResponse::Followed { events, .. } => events.last().map(|event| event.position),
-            EventsResponse::Duplicate
-            | EventsResponse::Conflicts { .. }
-            | EventsResponse::Count(_)
-            | EventsResponse::Finished(_) => None,
-        });
-        observed.max().unwrap_or(0)
+        earlier.filter_map(Completed::position).max().unwrap_or(0)
+    }
+
+    /// Like [`head_min`](Self::head_min), with the events that a restore has lost before `time`.
+    pub(super) fn observed(&self, time: Ms) -> u64 {
+        let (replaced_at, old_head) = self.old_head;
+        self.head_min(time).max(if time > replaced_at { old_head } else { 0 })
     }
 
     /// Returns the highest position that the store can have had at `time`.

@@ -8,7 +8,7 @@ use crate::history::events::EventsResponse;
 pub const EVENTS_IN_REAL_TIME_ORDER: Check = Check {
     name: "events_in_real_time_order",
     guarantee: "an append or a deletion gets a higher position than every event that was \
-                acknowledged or read before it began",
+                acknowledged or read before it began, even one that a restore has lost",
     run,
 };
 
@@ -26,7 +26,7 @@ fn check<'a>(log: &Log<'a>) -> Result<(), Finding<'a>> {
         writes.push((done.op, *position));
     }
     for (op, position) in writes {
-        let observed = log.head_min(op.invoked);
+        let observed = log.observed(op.invoked);
         if position <= observed {
             let text = format!("a write got position {position} after {observed} was observed");
             return Err((op, text));
@@ -39,6 +39,7 @@ fn check<'a>(log: &Log<'a>) -> Result<(), Finding<'a>> {
 mod tests {
     use super::super::sample::{Sample, UNKNOWN, ok, spec};
     use super::EVENTS_IN_REAL_TIME_ORDER as CHECK;
+    use crate::check::RestoreRecord;
     use crate::history::events::{EventsCall, EventsResponse};
 
     #[test]
@@ -53,6 +54,26 @@ mod tests {
         let mut sample = Sample::default();
         sample.store(&spec(1, &["a"])).append(spec(2, &["b"])).attempt(spec(1, &["a"]), UNKNOWN);
         sample.fails(&CHECK, "position 1 after 2");
+    }
+
+    /// Loses the events at positions 2 and 3 in a restore, and continues after `head`.
+    fn restored(head: u64, positions_jump: bool) -> Sample {
+        let mut sample = Sample::default();
+        let kept = sample.append(spec(1, &["a"])).last.clone();
+        sample.append(spec(2, &["b", "b"])).last = kept;
+        sample.last.head = head;
+        sample.delete().append(spec(3, &["a"]));
+        let restore = RestoreRecord { backup_from: 7, backup_until: 7, replaced_at: 17 };
+        (sample.evidence.restore, sample.evidence.positions_jump) = (Some(restore), positions_jump);
+        sample.evidence = crate::check::restore::restored_cluster(&sample.evidence, restore);
+        sample
+    }
+
+    #[test]
+    fn the_position_of_a_lost_event_is_not_used_again() {
+        restored(1 << 50, true).passes(&CHECK);
+        restored(1, true).fails(&CHECK, "position 3 after 3");
+        restored(1, false).passes(&CHECK);
     }
 
     #[test]

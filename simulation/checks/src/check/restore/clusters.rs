@@ -1,6 +1,6 @@
 //! Splits the evidence of a run with a restore, so that the checks need not know about restores.
 
-use crate::check::{Evidence, RestoreRecord};
+use crate::check::{Evidence, RestoreRecord, events};
 use crate::history::kafka::KafkaCall;
 use crate::history::{Call, History, Op, OpRejection, Outcome};
 
@@ -15,6 +15,10 @@ pub(in crate::check) fn old_cluster(evidence: &Evidence, restore: RestoreRecord)
 /// Returns the evidence with the outcomes that hold in the restored cluster.
 pub(in crate::check) fn restored_cluster(evidence: &Evidence, restore: RestoreRecord) -> Evidence {
     let mut restored = evidence.clone();
+    if evidence.positions_jump {
+        let old = evidence.history.ops.iter().filter(|op| op.invoked <= restore.replaced_at);
+        restored.old_head = events::highest_position(old);
+    }
     for op in &mut restored.history.ops {
         if let Some(changed) = restored_outcome(op, restore)
             && let Some((_, outcome)) = &mut op.returned

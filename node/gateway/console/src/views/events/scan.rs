@@ -171,12 +171,16 @@ async fn select(page: &mut Page, store: &str, mut filter: ScanFilter) -> Result<
 /// Returns the number of cursors that a page has passed, and the number that are left.
 fn progress(page: &Page, start: Option<u64>, is_backward: bool) -> (u64, u64) {
     let all = page.stream.map_or(1..page.head + 1, |stream| stream.first_visible()..stream.count);
-    let total = all.end.saturating_sub(all.start);
+    let count = |from: u64, to: u64| match page.stream {
+        Some(_) => to.saturating_sub(from),
+        None => page.jumps.count_used(from.saturating_sub(1)..to.saturating_sub(1)),
+    };
+    let total = count(all.start, all.end);
     let left = |cursor: u64| {
         let left = if is_backward {
-            cursor.saturating_add(1).saturating_sub(all.start)
+            count(all.start, cursor.saturating_add(1))
         } else {
-            all.end.saturating_sub(cursor)
+            count(cursor, all.end)
         };
         left.min(total)
     };

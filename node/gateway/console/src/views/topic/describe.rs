@@ -34,10 +34,6 @@ async fn describe(
     if topic.is_queue { Err(Error::unknown_topic(name)) } else { Ok(topic.partitions) }
 }
 
-fn offsets(size: PartitionSize) -> u64 {
-    size.high_watermark.saturating_sub(size.log_start_offset)
-}
-
 pub(super) async fn topic(request: &ViewRequest<'_>) -> Result<String, Error> {
     let Named { name } = request.params()?;
     let session = request.session;
@@ -60,7 +56,7 @@ pub(super) async fn topic(request: &ViewRequest<'_>) -> Result<String, Error> {
         "unavailable": partitions.iter().filter(|partition| partition.size.is_none()).count(),
         "owner": Owned::Topic(&name).owner(session),
         "grace": Grace::of(&name, session),
-        "records": total(offsets),
+        "records": total(|size| size.records),
         "bytes": total(|size| size.bytes),
         "flow": flow.map(Rates::from),
         "silent": activity.unresponsive(),
@@ -103,7 +99,7 @@ pub(super) async fn partitions(request: &ViewRequest<'_>) -> Result<String, Erro
         replicas: info.replicas,
         start: size.map(|size| size.log_start_offset.to_string()),
         end: size.map(|size| size.high_watermark.to_string()),
-        records: size.map(offsets),
+        records: size.map(|size| size.records),
         bytes: size.map(|size| size.bytes),
     };
     let rows: Vec<Partition> = describe(request, &name).await?.into_iter().map(row).collect();

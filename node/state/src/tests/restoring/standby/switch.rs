@@ -1,6 +1,7 @@
 //! Tests of a planned switch from the cluster `old` to its standby `new`.
 
 use super::*;
+use crate::era::Era;
 use crate::shard::Command;
 use crate::switch::Phase::{Fenced, Fencing, Finished, Lifted, Lifting};
 use crate::switch::{Decision, Fence, Phase, SwitchCommand};
@@ -153,6 +154,23 @@ fn a_standby_knows_for_how_long_its_primary_has_been_fenced() {
     steps(&mut new, &[decide(1, true)]);
     new.apply(promote, &[]).unwrap();
     assert_eq!([-3_600_000, 60_000, 3_600_000].map(|ms| is_recent(&new, ms)), [false, true, false]);
+}
+
+#[test]
+fn only_a_failover_moves_the_positions_of_new_events() {
+    let era = |era| Some(NewEra { era: Era(era), ..NewEra::default() });
+    for (is_planned, expected) in [(true, Era(5)), (false, Era(9))] {
+        let mut old = catalog().restored_in_era(bootstrapped("old"), false, era(5));
+        let mut new = bootstrapped("new");
+        steps(&mut old, &[fence(1, Fencing), fence(1, Fenced)]);
+        let RestoreCommand::Finish { backup, parts, .. } = copy(&mut old, &mut new, 1) else {
+            panic!("not a promotion");
+        };
+        steps(&mut new, &[decide(1, is_planned)]);
+        new.apply(RestoreCommand::Finish { backup, parts, era: era(9) }, &[]).unwrap();
+        let lineage = new.machine.catalog().unwrap().cluster().unwrap().lineage.clone();
+        assert_eq!(lineage.unwrap().event_offset_min, Some(expected.first_id()));
+    }
 }
 
 #[test]
