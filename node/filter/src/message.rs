@@ -136,7 +136,8 @@ impl<'a> Message<'a> {
     }
 
     /// Returns the total length of the key, the headers and the body.
-    pub(crate) fn size(&self) -> usize {
+    #[must_use]
+    pub fn size(&self) -> usize {
         *self.size.get_or_init(|| {
             let mut bytes = self.body.len().saturating_add(self.key.map_or(0, <[u8]>::len));
             self.headers.visit(&mut |name, value| {

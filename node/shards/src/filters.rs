@@ -2,6 +2,7 @@
 //! their evaluation may occupy a thread.
 
 mod scan;
+mod thread;
 
 use kontiki_filter::limits::COST_LIMIT_MIN;
 use kontiki_filter::{EvaluationError, Filter, FilterError, Scope};
@@ -10,11 +11,12 @@ use kontiki_routing::Syntax;
 use kontiki_state::filter::{FilterText, Language, PatternSyntax};
 
 pub use self::scan::ScanFilter;
+pub use self::thread::{message_bytes, run};
 use crate::error::{Code, Error, Kind};
 
 /// Number of filter evaluation steps after which a task yields, so that it does not starve Raft
 /// heartbeats and other tasks: about 1 ms, at up to 40 ns a step. A single filter runs to its
-/// end, which takes longer the larger the message is.
+/// end, so callers evaluate it through [`run`].
 pub const YIELD_STEPS: u64 = COST_LIMIT_MIN / 10;
 
 /// The text that identifies the error of [`verdict`], also when another node has sent it.

@@ -5,7 +5,7 @@ use kontiki_filter::{Evaluation, Filter, Headers, Message, Meta};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::filter::FilterText;
 
-use super::compile_for_scan;
+use super::{compile_for_scan, message_bytes, run};
 use crate::error::{Code, Error, Kind};
 use crate::name_filter::NameFilter;
 use crate::node::Node;
@@ -74,7 +74,21 @@ impl ScanFilter {
     }
 
     /// Evaluates the filters on a stored message. The cost includes decoding.
-    pub fn evaluate(
+    pub async fn evaluate(
+        &mut self,
+        headers: &(impl Headers + Sync),
+        key: Option<&[u8]>,
+        body: &[u8],
+        meta: Meta<'_>,
+    ) -> Evaluation {
+        if self.filters.is_empty() {
+            return Evaluation { matches: Ok(true), steps: 0 };
+        }
+        run(message_bytes(headers, key, body), || self.decode_and_match(headers, key, body, meta))
+            .await
+    }
+
+    fn decode_and_match(
         &mut self,
         headers: &impl Headers,
         key: Option<&[u8]>,
@@ -82,9 +96,6 @@ impl ScanFilter {
         meta: Meta<'_>,
     ) -> Evaluation {
         let mut total = Evaluation { matches: Ok(true), steps: 0 };
-        if self.filters.is_empty() {
-            return total;
-        }
         let searched_key = key.filter(|_| self.filters.iter().any(Filter::has_search));
         let decoded_key = self.decode_key(searched_key, headers, &mut total.steps);
         let decoder = self.decoder.as_mut().filter(|_| self.filters.iter().any(Filter::reads_body));

@@ -152,7 +152,8 @@ impl<'a> Reader<'a> {
                     window.next = window.to;
                     return Ok(());
                 }
-                let steps = self.select(window, &record, &bytes)? + record.headers.len() as u64;
+                let steps =
+                    self.select(window, &record, &bytes).await? + record.headers.len() as u64;
                 window.next = offset + 1;
                 let has_yielded = self.turn.consume(RECORD_STEPS + steps).await;
                 if !self.needs_more(window) || (has_yielded && self.is_late()) {
@@ -174,7 +175,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Keeps a record of the batch `bytes` if it matches. Returns the cost of the filter.
-    fn select(
+    async fn select(
         &mut self,
         window: &mut Window,
         record: &RecordRef<'_>,
@@ -196,7 +197,7 @@ impl<'a> Reader<'a> {
         let meta =
             Meta { topic, partition: window.partition, offset, timestamp_ms, ..Meta::default() };
         let evaluation =
-            self.filter.evaluate(&named, record.key, record.value.unwrap_or_default(), meta);
+            self.filter.evaluate(&named, record.key, record.value.unwrap_or_default(), meta).await;
         let matches = filters::verdict(evaluation.matches).map_err(|error| {
             error.about(format_args!("offset {offset} of partition {}", window.partition))
         })?;

@@ -338,8 +338,7 @@ impl Budget {
             if self.is_spent() {
                 break;
             }
-            let evaluation = filter.map(|filter| evaluate(filter, &record, meta));
-            let (matches, steps) = evaluation.map_or((Ok(true), 0), |it| (it.matches, it.steps));
+            let Evaluation { matches, steps } = evaluate(filter, &record, meta).await;
             match filters::verdict(matches) {
                 Ok(Some(true)) => {
                     let headers: Vec<_> = record.headers.iter().collect();
@@ -425,13 +424,14 @@ impl kontiki_filter::Headers for RecordHeaders<'_> {
     }
 }
 
-pub(crate) fn evaluate(filter: &Filter, record: &RecordRef<'_>, meta: Meta<'_>) -> Evaluation {
+async fn evaluate(filter: Option<&Filter>, record: &RecordRef<'_>, meta: Meta<'_>) -> Evaluation {
+    let Some(filter) = filter else { return Evaluation { matches: Ok(true), steps: 0 } };
     let offset = u64::try_from(record.offset).unwrap_or(0);
     let meta = Meta { offset, timestamp_ms: record.timestamp, ..meta };
     let headers = RecordHeaders(record);
     let body = record.value.unwrap_or_default();
-    let message = kontiki_filter::Message::new(&headers, record.key, body, meta);
-    filter.route(&message)
+    let route = || filter.route(&kontiki_filter::Message::new(&headers, record.key, body, meta));
+    filters::run(filters::message_bytes(&headers, record.key, body), route).await
 }
 
 /// Returns a durable subscription's committed positions in the requested partitions.

@@ -171,8 +171,11 @@ impl CompiledRoutes {
             if let Some(queues) = self.route_round(exchange, keys, content, scratch)? {
                 break queues;
             }
+            let Content { headers, key, body, .. } = content;
+            let bytes = filters::message_bytes(&NamedHeaders(headers), key, body);
             while !scratch.pending.is_empty() {
-                let (steps, errors) = scratch.evaluate_pending(exchange, content, turn.remaining());
+                let evaluate = || scratch.evaluate_pending(exchange, content, turn.remaining());
+                let (steps, errors) = filters::run(bytes, evaluate).await;
                 turn.consume(steps).await;
                 filter_errors += errors?;
             }

@@ -82,7 +82,12 @@ impl Subscriber {
         message: &NewMessage,
         turn: &mut YieldBudget,
     ) -> bool {
-        let (matches, steps) = if key == self.key() { self.evaluate(message) } else { (false, 0) };
+        if key != self.key() {
+            return false;
+        }
+        let headers = NamedHeaders(&message.headers);
+        let bytes = filters::message_bytes(&headers, message.key.as_deref(), &message.body);
+        let (matches, steps) = filters::run(bytes, || self.evaluate(message)).await;
         turn.consume(steps).await;
         matches
     }

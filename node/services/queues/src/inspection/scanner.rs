@@ -114,7 +114,8 @@ impl<'a> Scanner<'a> {
     /// limit is an error.
     async fn matches(&mut self, message: &Message) -> Result<Option<bool>, Error> {
         let Some(filter) = &mut self.filter else { return Ok(Some(true)) };
-        let Evaluation { matches, steps } = evaluate_filter(filter, &self.request.queue, message);
+        let Evaluation { matches, steps } =
+            evaluate_filter(filter, &self.request.queue, message).await;
         self.steps += steps;
         self.turn.consume(steps).await;
         filters::verdict(matches)

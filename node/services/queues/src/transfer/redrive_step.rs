@@ -315,7 +315,7 @@ impl RedriveFilter {
     /// Returns whether a message matches the filter, as [`filters::verdict`] does.
     async fn matches(&mut self, queue: &str, message: &Message) -> Result<Option<bool>, Error> {
         let Some(filter) = &mut self.filter else { return Ok(Some(true)) };
-        let Evaluation { matches, steps } = evaluate_filter(filter, queue, message);
+        let Evaluation { matches, steps } = evaluate_filter(filter, queue, message).await;
         self.turn.consume(steps).await;
         filters::verdict(matches)
             .map_err(|it| it.about(format_args!("message {}", message.message_id)))
@@ -323,8 +323,11 @@ impl RedriveFilter {
 }
 
 /// Evaluates the filter of a redrive or scan on a message of `queue`, with its origin as a header.
-#[must_use]
-pub fn evaluate_filter(filter: &mut ScanFilter, queue: &str, message: &Message) -> Evaluation {
+pub async fn evaluate_filter(
+    filter: &mut ScanFilter,
+    queue: &str,
+    message: &Message,
+) -> Evaluation {
     let meta = Meta {
         topic: queue,
         partition: 0,
@@ -343,7 +346,7 @@ pub fn evaluate_filter(filter: &mut ScanFilter, queue: &str, message: &Message) 
     }
     let names = NamedHeaders(&headers);
     let key = message.key.as_deref();
-    filter.evaluate(&names, key, &message.body, meta)
+    filter.evaluate(&names, key, &message.body, meta).await
 }
 
 #[cfg(test)]

@@ -156,7 +156,7 @@ async fn select(page: &mut Page, store: &str, mut filter: ScanFilter) -> Result<
         ];
         let meta = Meta { topic: store, offset, timestamp_ms: event.time_ms, ..Meta::default() };
         let result =
-            filter.evaluate(&headers, Some(content.stream.as_bytes()), &content.data, meta);
+            filter.evaluate(&headers, Some(content.stream.as_bytes()), &content.data, meta).await;
         let matches = verdict(result.matches)
             .map_err(|error| error.about(format_args!("event at position {}", event.position)))?;
         if matches == Some(true) {
