@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use kontiki_client::{
     Begin, Client, Fetched, GroupConsumer, GroupOptions, NewRecord, Options, ProducerOptions, v1,
 };
-use kontiki_it::{Cluster, process, wait};
+use kontiki_it::{Cluster, LaunchConfig, process, wait};
 use tokio_stream::StreamExt as _;
 
 const GROUP: &str = "billing";
@@ -322,6 +322,37 @@ async fn only_the_first_start_of_a_group_skips_records() {
     .await;
     let fetched = next(&mut client.join_group(options).await.unwrap()).await;
     assert_eq!((fetched.partition, fetched.records[0].offset), (PARTITIONS, 0));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_partition_without_a_leader_does_not_block_the_first_start() {
+    let config = Some("[cluster]\nreplication_factor = 1\n".to_owned());
+    let launch = LaunchConfig { config, ..LaunchConfig::default() };
+    let mut cluster = Cluster::launch("groups-no-leader", 3, launch).await;
+    cluster.create_topic(TOPIC, PARTITIONS).await;
+    let client = client(&cluster, 0);
+    write(client.clone(), 0..PARTITIONS).await;
+    let catalog = cluster.describe().await.shards.into_iter().find(|it| it.shard == 0).unwrap();
+    let (needed, mut leaders) = ([catalog.leader, coordinator(&cluster).await], Vec::new());
+    for partition in 0..PARTITIONS {
+        leaders.push((partition, cluster.leader(TOPIC, partition).await.1));
+    }
+    let (down, victim) = *leaders.iter().find(|(_, node)| !needed.contains(node)).unwrap();
+    let (up, _) = *leaders.iter().find(|(_, node)| *node != victim).unwrap();
+    cluster.node(victim).kill();
+
+    let options = GroupOptions { begin: Begin::Latest, ..GroupOptions::new(GROUP, &[TOPIC]) };
+    let mut consumer = client.join_group(options).await.unwrap();
+    for partition in [up, down] {
+        if partition == down {
+            cluster.node(victim).start();
+            cluster.wait_ready().await;
+        }
+        // The consumer is not polled meanwhile, so the record precedes any end that it looks up.
+        write(client.clone(), partition..partition + 1).await;
+        let fetched = next(&mut consumer).await;
+        assert_eq!((fetched.partition, fetched.records[0].offset), (partition, 1));
+    }
 }
 
 async fn next(consumer: &mut GroupConsumer) -> Fetched {
