@@ -98,13 +98,12 @@ impl Avro {
     }
 
     pub(crate) fn validate(&self, payload: &[u8]) -> Result<(), Violation> {
-        decode::read(&self.types, self.root, payload, None, None)
+        decode::read(&self.types, self.root, payload, None, &self.decimals)
     }
 
     pub(crate) fn to_json(&self, payload: &[u8], form: JsonForm) -> Result<String, Violation> {
         let mut output = Output::new(form);
-        let decimals = form.writes_decimals().then_some(&self.decimals);
-        decode::read(&self.types, self.root, payload, Some(&mut output), decimals)?;
+        decode::read(&self.types, self.root, payload, Some(&mut output), &self.decimals)?;
         output.finish()
     }
 

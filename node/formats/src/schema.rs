@@ -303,7 +303,7 @@ impl Schema {
     }
 
     /// Encodes JSON text in Confluent's wire format, with the schema id `id`. The text has the form
-    /// of a decoded value, with decimals as numbers or strings of digits. `message` names a
+    /// of a decoded value, with decimals as numbers, strings of digits or base64. `message` names a
     /// Protobuf message, with or without its package; the default is the first.
     ///
     /// # Errors

@@ -21,12 +21,15 @@ pub(crate) const BYTES_MAX: usize = 16 << 20;
 const TOKENS_MAX: usize = 500_000;
 /// Maximum total of the digits of all decimals, whose conversion takes quadratic time.
 const DIGITS_MAX: usize = 1 << 20;
+/// Maximum total size of Protobuf fields in wire format. Two bytes can hold a message.
+const WIRE_BYTES_MAX: usize = 1 << 20;
 
 pub(crate) struct Source {
     json: JsonValue,
     /// The place of each number in the text.
     numbers: BTreeMap<Position, Range<usize>>,
     digits: Cell<usize>,
+    wire_bytes: Cell<usize>,
 }
 
 /// One value of a [`Source`].
@@ -55,7 +58,7 @@ impl Source {
             start..start + number.len()
         });
         let numbers = positions.zip(places).collect();
-        Ok(Self { json, numbers, digits: 0.into() })
+        Ok(Self { json, numbers, digits: 0.into(), wire_bytes: 0.into() })
     }
 
     pub(crate) fn root(&self) -> Item<'_> {
@@ -109,6 +112,18 @@ impl<'a> Item<'a> {
         let text = self.string()?.trim_end_matches('=');
         let decoded = STANDARD_NO_PAD.decode(text).or_else(|_| URL_SAFE_NO_PAD.decode(text));
         decoded.map_err(|_| violation("expected bytes in base64"))
+    }
+
+    /// Returns bytes that are to be parsed as Protobuf fields.
+    pub(crate) fn wire_fields(self) -> Result<Vec<u8>, Violation> {
+        let (bytes, total) = (self.bytes()?, &self.source.wire_bytes);
+        total.set(total.get() + bytes.len());
+        if total.get() > WIRE_BYTES_MAX {
+            return Err(violation(format_args!(
+                "the unknown fields exceed {WIRE_BYTES_MAX} bytes in total"
+            )));
+        }
+        Ok(bytes)
     }
 
     /// The spelling of a number, or the content of a string, which may be a number.

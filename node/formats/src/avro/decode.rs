@@ -4,7 +4,7 @@
 //! the standard form. A union is the value of its branch, or `{"TYPE": value}` if the encoder would
 //! assign that value to another branch.
 
-use super::decimal::Decimals;
+use super::decimal::{Decimals, to_base64};
 use super::encode::Probe;
 use super::types::{Id, Primitive, Type, Types, Union};
 use crate::binary::{Input, Output, deeper, utf8, violation, within};
@@ -20,7 +20,7 @@ pub(super) fn read(
     root: Id,
     payload: &[u8],
     output: Option<&mut Output>,
-    decimals: Option<&Decimals>,
+    decimals: &Decimals,
 ) -> Result<(), Violation> {
     let values_left = payload.len().saturating_mul(VALUES_PER_BYTE).saturating_add(VALUES_BASE);
     let (input, probe) = (Input(payload), Probe::new(types, decimals));
@@ -36,7 +36,7 @@ struct Decoder<'a> {
     types: &'a Types,
     input: Input<'a>,
     output: Option<&'a mut Output>,
-    decimals: Option<&'a Decimals>,
+    decimals: &'a Decimals,
     probe: Probe<'a>,
     values_left: usize,
 }
@@ -100,9 +100,13 @@ impl<'a> Decoder<'a> {
     }
 
     fn binary(&mut self, id: Id, bytes: &[u8]) -> Result<(), Violation> {
-        let Some(digits) = self.decimals.and_then(|decimals| decimals.get(&id)) else {
+        let Some(form) = self.output.as_ref().map(|output| output.form) else { return Ok(()) };
+        let Some(digits) = self.decimals.get(&id) else {
             return self.write(|json| json.bytes(bytes));
         };
+        if !form.writes_decimals() {
+            return self.write(|json| json.string(&to_base64(bytes)));
+        }
         let text = decimal::text(bytes, digits.scale)?;
         self.write(|json| json.exact_number(&text))
     }

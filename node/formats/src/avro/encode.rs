@@ -1,6 +1,6 @@
 //! Writes JSON in Avro's binary encoding; the reverse of `decode`.
 
-use super::decimal::{Decimals, Digits};
+use super::decimal::{Decimals, Digits, from_base64};
 use super::types::{Id, Primitive, Record, Type, Types, Union};
 use crate::binary::{deeper, violation, within, write_zigzag};
 use crate::decimal;
@@ -37,10 +37,8 @@ pub(super) struct Probe<'a> {
 }
 
 impl<'a> Probe<'a> {
-    /// Without `decimals`, the JSON has them as bytes.
-    pub(super) fn new(types: &'a Types, decimals: Option<&'a Decimals>) -> Self {
-        static NONE: Decimals = Decimals::new();
-        Self { types, decimals: decimals.unwrap_or(&NONE), steps_used: 0 }
+    pub(super) fn new(types: &'a Types, decimals: &'a Decimals) -> Self {
+        Self { types, decimals, steps_used: 0 }
     }
 
     /// Whether the value of `branch`, which is `json` from `start` on, needs the name of its branch
@@ -178,6 +176,9 @@ impl Encoder<'_> {
             return bytes.map_err(|_| violation("expected characters up to U+00FF"));
         }
         let Some(Digits { precision, scale }) = self.decimals.get(&id) else { return item.bytes() };
+        if let Some(bytes) = item.string().ok().and_then(|text| from_base64(text, size)) {
+            return Ok(bytes);
+        }
         let number = item.decimal(Some(*scale))?;
         if number.precision() as u64 > *precision {
             let whole = precision - scale;

@@ -15,6 +15,8 @@ use crate::value::Token;
 
 /// The member of the outermost object that names its message, as in the JSON of an `Any`.
 pub(super) const TYPE_MEMBER: &str = "@type";
+/// The member with the fields that the schema lacks, in their wire format as base64.
+pub(super) const UNKNOWN_MEMBER: &str = "@unknown";
 
 /// Returns the message indexes of Confluent's frame, and the message after them.
 pub(super) fn write(
@@ -89,6 +91,10 @@ fn set(
     let field =
         descriptor.get_field_by_json_name(name).or_else(|| descriptor.get_field_by_name(name));
     let Some(field) = field else {
+        if name == UNKNOWN_MEMBER {
+            // A later version of the schema may declare these fields.
+            return message.merge(&item.wire_fields()?[..]).map_err(violation);
+        }
         let extension = descriptor.get_extension_by_json_name(name);
         let extension = extension.ok_or_else(|| violation("the schema has no such field"))?;
         if !item.is_null() {

@@ -1,9 +1,11 @@
 //! Writes a valid message in Protobuf's standard JSON mapping.
 //!
-//! `Any` and `FieldMask` are written as ordinary messages. Unknown fields are left out.
+//! `Any` and `FieldMask` are written as ordinary messages. The forms that the encoder reverses have
+//! unknown fields in one further member, and the others omit them.
 
 use prost_reflect::{DynamicMessage, Kind, MapKey, MessageDescriptor, ReflectMessage, Value};
 
+use super::encode::UNKNOWN_MEMBER;
 use crate::binary::{JsonForm, Output, violation};
 use crate::decimal::{self, Decimal};
 use crate::error::Violation;
@@ -25,7 +27,21 @@ pub(super) fn convert(
 
 fn write_message(json: &mut Output, message: &DynamicMessage) -> Result<(), Violation> {
     let descriptor = message.descriptor();
-    let well_known = descriptor.full_name().strip_prefix("google.protobuf.").unwrap_or_default();
+    let mut well_known =
+        descriptor.full_name().strip_prefix("google.protobuf.").unwrap_or_default();
+    let mut unknown = Vec::new();
+    if json.form.names_types() {
+        message.unknown_fields().for_each(|field| field.encode(&mut unknown));
+    }
+    if !unknown.is_empty() {
+        if matches!(well_known, "Struct" | "ListValue" | "Value") {
+            return Err(violation(format_args!(
+                "JSON cannot represent the unknown fields of a {well_known}; decode it in a client"
+            )));
+        }
+        // Only the form of an ordinary message has room for them.
+        well_known = "";
+    }
     if let Some(text) = time(well_known, message) {
         json.string(&text);
         return Ok(());
@@ -63,6 +79,10 @@ fn write_message(json: &mut Output, message: &DynamicMessage) -> Result<(), Viol
     for (extension, value) in message.extensions() {
         json.key(extension.json_name());
         write_value(json, &extension.kind(), value)?;
+    }
+    if !unknown.is_empty() {
+        json.key(UNKNOWN_MEMBER);
+        json.bytes(&unknown);
     }
     json.raw('}');
     Ok(())

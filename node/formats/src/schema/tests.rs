@@ -125,6 +125,51 @@ fn a_message_names_its_type_only_if_it_fits_the_first() {
     assert_eq!(events.encode(7, br#"{"@type":"p.B"}"#, Some("A")).unwrap_err().path, "/@type");
 }
 
+/// Returns the JSON of a payload, after checking that it is encoded as that payload.
+fn round_trip(schema: &Schema, payload: &[u8]) -> String {
+    let json = schema.to_json(payload).unwrap();
+    assert_eq!(schema.encode(7, json.as_bytes(), None).unwrap()[5..], *payload, "{json}");
+    json
+}
+
+#[test]
+fn a_decimal_in_base64_is_encoded_as_the_same_bytes() {
+    let digits = r#""logicalType":"decimal","precision":7,"scale":2"#;
+    let bytes = schema(Format::Avro, &format!(r#"{{"type":"bytes",{digits}}}"#));
+    let fixed = format!(r#"{{"type":"fixed","name":"F","size":3,{digits}}}"#);
+    let (union, fixed) = (format!(r#"["long",{fixed}]"#), schema(Format::Avro, &fixed));
+    assert_eq!(round_trip(&bytes, &[4, 4, 0xce]), r#""BM4=""#);
+    assert_eq!(round_trip(&bytes, &[2, 0]), r#""AA==""#);
+    // Without another sign byte, these are "1234", "1e01" and "null".
+    assert_eq!(round_trip(&fixed, &[0xd7, 0x6d, 0xf8]), r#""/9dt+A==""#);
+    for value in [[0xd7, 0x6d, 0xf8], [0xd5, 0xed, 0x35], [0x9e, 0xe9, 0x65], [0, 0, 0]] {
+        round_trip(&fixed, &value);
+        round_trip(&bytes, &[&[6][..], &value].concat());
+        round_trip(&schema(Format::Avro, &union), &[&[2][..], &value].concat());
+    }
+    assert_eq!(shown(&bytes, r#""1234""#), "1234.00");
+    for word in [r#""null""#, r#""None""#, r#""""#, r#""N/A""#] {
+        assert!(shown(&bytes, word).contains("expected a number"), "{word}");
+    }
+}
+
+#[test]
+fn unknown_protobuf_fields_are_kept() {
+    let shop = schema(Format::Protobuf, SHOP);
+    let newer = [0, 8, 1, 0x48, 5];
+    assert_eq!(round_trip(&shop, &newer), r#"{"orderId":"1","@unknown":"SAU="}"#);
+    let readable = shop.to_json_as(&newer, JsonForm::Readable).unwrap();
+    assert_eq!(readable, r#"{"orderId":1,"states":{}}"#);
+    let in_time = round_trip(&shop, &[0, 0x1a, 4, 8, 1, 0x48, 5]);
+    assert_eq!(in_time, r#"{"at":{"seconds":"1","@unknown":"SAU="}}"#);
+    let in_struct = shop.to_json(&[0, 0x2a, 2, 0x48, 5]).unwrap_err();
+    assert!(in_struct.reason.contains("unknown fields of a Struct"), "{in_struct}");
+    assert!(shown(&shop, r#"{"@unknown":"SA=="}"#).contains("/@unknown"));
+    assert!(shown(&shop, r#"{"@unknown":"CAE=","orderId":2}"#).contains("already set"));
+    let many = format!(r#"{{"@unknown":"{}"}}"#, "SAVIBUgF".repeat(200_000));
+    assert!(shown(&shop, &many).contains("exceed 1048576 bytes"));
+}
+
 #[test]
 fn ambiguous_unions_and_endless_defaults_are_bounded() {
     let unions = r#"{"type":"record","name":"A","fields":[{"name":"x","type":["A",
