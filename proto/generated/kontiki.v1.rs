@@ -4297,12 +4297,11 @@ pub mod pub_sub_server {
 /// failed | failures: only failed deliveries count.
 /// backoff_base_ms, backoff_factor, backoff_first_exponent, backoff_max_ms, backoff_jitter
 /// After its n-th failure, a message is delayed by min(max, base * factor^(n -
-/// 1 + first_exponent)) * (1 ± jitter). Other messages (in a FIFO queue, other
-/// groups) are delivered meanwhile. Defaults: 100, 2, 0, 60,000 and 0, which
-/// gives 100 ms, 200 ms and so on, up to a minute. If the base is set, the
-/// others default to 1, 0, 0 (meaning 7 days) and 0 instead. Base 0 disables
-/// backoff, so a message that always fails is redelivered ahead of all others
-/// indefinitely.
+/// 1 + first_exponent)) * (1 ± jitter), but at least by the base. Other
+/// messages (in a FIFO queue, other groups) are delivered meanwhile. Defaults:
+/// 100, 2, 0, 60,000 and 0, which gives 100 ms, 200 ms and so on, up to a
+/// minute. The maximum 0 means 7 days. Base 0 disables backoff, so a message
+/// that always fails is redelivered ahead of all others indefinitely.
 /// backoff.class.NAME  Handling of a failed delivery with error class NAME.
 /// base=1000,factor=2,first_exponent=0,max=60000,jitter=0.1 (each part is
 /// optional): use this backoff | reject: treat the message as rejected |
@@ -4599,9 +4598,11 @@ pub struct RedriveProgress {
     /// deleted meanwhile, messages in transit return to the end of the queue they came from.
     #[prost(uint64, tag = "2")]
     pub moved: u64,
-    /// Number of messages that could not be moved. Possible reasons: the original queue is unknown;
-    /// the target queue was deleted; the message exceeds the target's size limit (not counting
-    /// reserved headers); it is a request whose sender no longer waits for a reply.
+    /// Number of selected messages that could not be moved. Unless it is a dry run, the redrive then
+    /// fails after moving the others. Possible reasons: the message is leased or held; the original
+    /// queue is unknown; the target queue was deleted or cannot keep the due time; the message exceeds
+    /// the target's size limit (not counting reserved headers); it is a request whose sender no longer
+    /// waits for a reply.
     #[prost(uint64, tag = "3")]
     pub stranded: u64,
     /// Messages not moved because the filter failed to evaluate.

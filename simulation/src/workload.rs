@@ -261,7 +261,7 @@ fn queues() -> Vec<Queue> {
     let spilling =
         [("length_max", length.as_str()), ("overflow", "dead-letter-head"), ("dead_letter", DEAD)];
     vec![
-        queue(JOBS, &[("backoff_base_ms", "50"), ("priority_max", "3")]),
+        queue(JOBS, &[("backoff_base_ms", "50"), ("backoff_factor", "1"), ("priority_max", "3")]),
         queue(FRAGILE, &[("attempts_max", &attempts), ("dead_letter", DEAD)]),
         queue(LATER, &[("delay_ms", &later)]),
         queue(ORDERED, &[("fifo", "true")]),

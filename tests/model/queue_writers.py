@@ -2,6 +2,7 @@
 
 import contextlib
 import dataclasses
+import json
 from typing import Any
 
 import botocore.exceptions
@@ -109,8 +110,9 @@ def apply_settings(world: World, model: Queue, changes: Settings) -> None:
     # The docs do not say whether an SNS topic's ids outlive a change of the scope.
     model.sns_topic = None
     # A backoff class is described with all its fields.
-    for name in changes.keys() - {"backoff.class.NAME"}:
-        equal("settings", name, done.settings[name], changes[name])
+    backoff = {name for name in model.settings if name.startswith("backoff_")}
+    for name in (changes.keys() | backoff) - {"backoff.class.NAME"}:
+        equal("settings", name, done.settings[name], model.settings[name])
 
 
 def message_for(item: Item, bytes_max: int, via: str, priority: int = 0) -> Message:
@@ -311,25 +313,31 @@ def delete_message(world: World, queue: str, index: int) -> None:
 def redrive(world: World, to: str | None, label: str | None) -> None:
     source = get_queue(world, DEAD_LETTERS)
     arguments = ["queue", "redrive", source.name]
-    moved = source.having("available")
+    selected = source.messages
     if label:
         header = f"headers.{values.KEY_HEADER}"
         arguments.append(f'--filter=has({header}) && {header} == "{label}"')
-        moved = [it for it in moved if it.label == label.encode()]
+        selected = [it for it in selected if it.label == label.encode()]
     if to:
         arguments.append(f"--to={get_queue(world, to).name}")
     # An origin is a name, so it may have been created again since.
     by_name = {it.name: it for it in world.queues.values()}
     moves = [
         (it, world.queues[to] if to else by_name[it.origin.name if it.origin else ""])
-        for it in moved
-        if to or it.origin
+        for it in selected
+        if (to or it.origin) and it.state != "leased"
     ]
+    # A FIFO queue cannot keep a due time.
+    moves = [(it, queue) for it, queue in moves if it.state == "available" or not queue.has("fifo")]
     # A redrive waits for room in its target.
     if any(target.is_limited for _, target in moves):
         return
-    world.cluster.command(*arguments)
+    done = world.cluster.run(*arguments, "--output=json", node=1)
+    stranded = len(selected) - len(moves)
+    equal("redrive", f"the failure ({done.stderr})", done.returncode != 0, stranded > 0)
+    counts = json.loads(done.stdout)
+    equal("redrive", "the counts", (counts["moved"], counts["stranded"]), (len(moves), stranded))
     for it, target in moves:
         source.remove(it, "moved")
-        copy = Message(it.payload, it.label, f"redrive {it.group}", it.group)
+        copy = Message(it.payload, it.label, f"redrive {it.group}", it.group, state=it.state)
         target.messages.append(copy)

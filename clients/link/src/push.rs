@@ -38,12 +38,13 @@ const SETTLE: &str = "settle";
 const NO_TOPIC: &str = "matches no topic: create one, or correct the key `topic`";
 /// The settings of a feed's queue, besides its dead-letter queue. A full queue pauses the feed, so
 /// the backlog stays in the topic.
-const FEED_QUEUE_SETTINGS: [(&str, &str); 6] = [
+const FEED_QUEUE_SETTINGS: [(&str, &str); 7] = [
     ("length_max", "100000"),
     ("attempts_max", "10"),
     ("backoff_base_ms", "1000"),
     ("backoff_factor", "2"),
     ("backoff_jitter", "0.1"),
+    ("backoff_max_ms", "0"),
     ("message_bytes_max", "64MiB"),
 ];
 

@@ -83,6 +83,18 @@ def test_a_redrive_returns_its_counts_or_raises_its_failure(client, name):
         client.redrive(dead, to=strict)
 
 
+def test_a_redrive_fails_if_a_selected_message_stays(client, name):
+    target = f"{name}-new"
+    client.create_queue(name, settings={"lease_ms": "1h"})
+    client.create_queue(target)
+    client.send_batch(name, ["leased", kontiki.OutgoingMessage("later", delay=3600)])
+    assert len(client.receive(name, wait=60)) == 1
+    assert client.redrive(name, to=target, dry_run=True) == kontiki.Redriven(2, 1, 1, 0)
+    with pytest.raises(kontiki.ConflictError, match="1 of the selected messages could not"):
+        client.redrive(name, to=target)
+    assert client.describe_queue(target).scheduled == 1
+
+
 def test_a_stopped_worker_extends_leases_until_its_handlers_finish(client, name):
     client.create_queue(name, settings={"lease_ms": 2000})
     client.send_batch(name, ["a", "b"])

@@ -374,7 +374,8 @@ impl Admin {
     ///
     /// # Errors
     /// Returns the node's error if the request is rejected, or CONFLICT if the redrive was canceled
-    /// or failed. After a connection error the redrive may still be running (see
+    /// or failed, which includes leaving a selected message in the queue, such as a leased one.
+    /// After a connection error the redrive may still be running (see
     /// [`Admin::list_redrives`]); the client does not restart it.
     pub async fn redrive(
         &self,

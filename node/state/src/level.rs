@@ -247,6 +247,10 @@ impl FeatureLevel {
     /// A restored user whose backup omits the password gets one that nothing matches, so that no
     /// certificate reaches the user.
     pub const LOST_PASSWORDS: Self = Self(12);
+    /// The feature level from which a backoff's delay is never below its base.
+    pub const BACKOFF_FLOOR: Self = Self(12);
+    /// The feature level from which a redrive also selects scheduled, leased and held messages.
+    pub const COMPLETE_REDRIVES: Self = Self(12);
     /// The feature level from which a feed's owner can change, also through a restore.
     pub const FEED_OWNERS: Self = Self(12);
     /// The newest level that this release supports.

@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 
 use minicbor::{Decode, Encode};
 
+mod backoff;
 mod breaker;
 mod classes;
 mod labels;
 mod level;
 mod scopes;
 
+pub use self::backoff::Backoff;
 pub use self::breaker::Breaker;
 pub use self::classes::{CLASS_BYTES_MAX, CLASSES_MAX, Retry, is_class};
 pub use self::scopes::{LengthCounted, LimitScope, PurgeScope, Scope};
@@ -29,10 +31,6 @@ const IN_FLIGHT_MAX: u32 = 1_000_000;
 const WINDOW_MS_MAX: i64 = 24 * 3_600_000;
 /// Maximum of the setting `track_ms`: 30 days.
 const TRACK_MS_MAX: i64 = 30 * 24 * 3_600_000;
-/// Maximum jitter, in thousandths.
-const JITTER_MAX: u16 = 1_000;
-/// Maximum backoff factor (100), in thousandths.
-const FACTOR_MAX: u32 = 100_000;
 
 /// The effective settings of a queue.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -181,6 +179,10 @@ pub struct QueueSettings {
     /// that sets it [spares](crate::queue::Spared) the stored messages.
     #[cbor(n(44), with = "crate::codec::unset", has_nil)]
     pub is_adopted: bool,
+    /// Whether the queue was created from the level [`BACKOFF_FLOOR`](FeatureLevel::BACKOFF_FLOOR)
+    /// on. The definitions of earlier queues may imply a constant backoff by naming only its base.
+    #[cbor(n(48), with = "crate::codec::unset", has_nil)]
+    pub has_explicit_backoff: bool,
 }
 
 /// How deliveries are divided among message priorities.
@@ -250,82 +252,6 @@ pub enum AttemptCounter {
     Failed,
 }
 
-/// The redelivery delay after the n-th failure: `min(max, base * factor^(n - 1 + first_exponent)) *
-/// (1 ± jitter)`.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
-pub struct Backoff {
-    /// The base delay in milliseconds, up to 7 days; 0 = no delay.
-    #[n(0)]
-    pub base_ms: i64,
-    /// The growth factor in thousandths, 1,000 to 100,000; 0 means 1,000.
-    #[n(1)]
-    pub factor_milli: u32,
-    /// The exponent of the growth factor in the delay after the first failure; at most 64.
-    #[n(2)]
-    pub first_exponent: u8,
-    /// The maximum delay in milliseconds, up to 7 days; 0 = 7 days.
-    #[n(3)]
-    pub max_ms: i64,
-    /// The jitter in thousandths of the delay, up to 1,000.
-    #[n(4)]
-    pub jitter_milli: u16,
-}
-
-impl Backoff {
-    /// The default backoff: 100 ms, doubling up to one minute, so that a failing message cannot
-    /// starve the others. Applies to queues created at feature level
-    /// [`QUEUE_SETTINGS`](crate::level::FeatureLevel::QUEUE_SETTINGS) or later.
-    pub const NEW_QUEUE_DEFAULT: Self = Self {
-        base_ms: 100,
-        factor_milli: 2_000,
-        first_exponent: 0,
-        max_ms: 60_000,
-        jitter_milli: 0,
-    };
-
-    pub(super) fn validate(&self, name: &str) -> Result<(), Rejection> {
-        let Self { base_ms, factor_milli, first_exponent, max_ms, jitter_milli } = *self;
-        check_range(&format!("{name}.base_ms"), base_ms, 0, SPAN_MS_MAX)?;
-        if factor_milli != 0 {
-            let factor = i64::from(factor_milli);
-            check_range(&format!("{name}.factor_milli"), factor, 1_000, i64::from(FACTOR_MAX))?;
-        }
-        check_range(&format!("{name}.first_exponent"), i64::from(first_exponent), 0, 64)?;
-        check_range(&format!("{name}.max_ms"), max_ms, 0, SPAN_MS_MAX)?;
-        check_range(
-            &format!("{name}.jitter_milli"),
-            i64::from(jitter_milli),
-            0,
-            i64::from(JITTER_MAX),
-        )
-    }
-
-    /// Returns the delay after failure number `failed` (from 1). The jitter derives from `seed`, so
-    /// that every replica computes the same delay.
-    #[must_use]
-    pub fn delay_ms(&self, failed: u32, seed: u64) -> i64 {
-        if self.base_ms <= 0 {
-            return 0;
-        }
-        let max = if self.max_ms > 0 { self.max_ms } else { SPAN_MS_MAX };
-        let factor = i128::from(self.factor_milli.max(1_000));
-        let mut delay = i128::from(self.base_ms);
-        let exponent = failed.saturating_sub(1).saturating_add(u32::from(self.first_exponent));
-        for _ in 0..exponent {
-            if delay >= i128::from(max) || factor == 1_000 {
-                break;
-            }
-            delay = delay * factor / 1_000;
-        }
-        let delay = delay.min(i128::from(max));
-        // A pseudo-random number from 0 to 2,000.
-        let mixed = (seed ^ (seed >> 31)).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 33;
-        let spread = i128::from(mixed % 2_001) - 1_000;
-        let jitter = delay * spread * i128::from(self.jitter_milli) / 1_000_000;
-        i64::try_from(delay + jitter).expect("at most twice the longest delay")
-    }
-}
-
 impl Default for QueueSettings {
     fn default() -> Self {
         Self {
@@ -371,6 +297,7 @@ impl Default for QueueSettings {
             track_ms: 0,
             retroactive_delay: false,
             is_adopted: false,
+            has_explicit_backoff: false,
         }
     }
 }
@@ -529,7 +456,8 @@ impl QueueSettings {
     pub fn defaults_at(level: FeatureLevel) -> Self {
         let has_backoff = level >= FeatureLevel::QUEUE_SETTINGS;
         let backoff = if has_backoff { Backoff::NEW_QUEUE_DEFAULT } else { Backoff::default() };
-        Self { backoff, ..Self::default() }
+        let has_explicit_backoff = level >= FeatureLevel::BACKOFF_FLOOR;
+        Self { backoff, has_explicit_backoff, ..Self::default() }
     }
 
     /// Whether an existing queue's settings match `requested`. A queue without a backoff also

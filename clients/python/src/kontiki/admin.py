@@ -59,7 +59,7 @@ class Redriven:
     """The counts of a completed redrive.
 
     Attributes:
-        stranded: Messages that could not be moved, for example because their origin is deleted.
+        stranded: In a dry run, the selected messages that cannot be moved, such as leased ones.
         filter_errors: Messages that stayed because the filter failed on them.
     """
 
@@ -162,6 +162,7 @@ class AsyncAdminCalls:
 
         Raises:
             ConflictError: The queue already has a redrive, or this one has failed or was canceled.
+                It fails if a selected message cannot be moved, after moving the others.
         """
         start = queue_pb2.RedriveRequest(
             queue=queue,

@@ -2,6 +2,7 @@
 
 mod decoding;
 mod origins;
+mod timing;
 mod waiting;
 
 use std::time::Duration;

@@ -88,10 +88,7 @@ async fn undeliverable_redriven_messages_return_to_the_source_and_block_nothing(
     node.session.delete_queue("other").await.expect("the queue exists");
     node.until("dead", |dead| dead.moving == 0 && dead.available == 2).await;
     let task = node.wait_redrive(number).await;
-    assert_eq!(
-        (task.status, task.progress.moved, task.progress.stranded),
-        (Status::Completed, 1, 2)
-    );
+    assert_eq!((task.status, task.progress.moved, task.progress.stranded), (Status::Failed, 1, 2));
     assert_eq!(bodies(&node.receive("dead", 9, 1_000).await), ["2", "3"]);
     assert_eq!(node.metric("broker_queue_came_back_total"), 2);
 }

@@ -64,6 +64,9 @@ pub enum QueueCommand {
     Move(moves::QueueMoveArgs),
     /// Move messages to another queue, or from a dead-letter queue back to their source queues
     ///
+    /// Messages keep their due and expiry times. The command fails if a selected message cannot be
+    /// moved, for example because it is leased.
+    ///
     /// Only one redrive can run on a queue at a time. Interrupting the command cancels the redrive,
     /// unless it was started with --detach.
     Redrive(redrive::RedriveArgs),

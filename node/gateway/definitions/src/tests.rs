@@ -2,6 +2,7 @@
 //! command line, and the objects that third-party clients create.
 
 mod access;
+mod backoffs;
 mod declarations;
 mod feeds;
 mod owners;

@@ -119,12 +119,9 @@ pub fn set(
         };
         return Ok(());
     }
-    if name.starts_with("backoff_") {
-        return set_backoff(&mut settings.backoff, name, value, &defaults.backoff);
-    }
     let default = show(defaults);
     let value = value.unwrap_or_else(|| default.get(name).map_or("", String::as_str));
-    if set_lifecycle(settings, name, value)? {
+    if set_backoff(&mut settings.backoff, name, value)? || set_lifecycle(settings, name, value)? {
         return Ok(());
     }
     match name {
@@ -171,44 +168,42 @@ fn unknown(name: &str) -> Error {
     Error::invalid("setting name", quoted(name), &expected)
 }
 
-/// Sets one of the `backoff_*` settings. If only `backoff_base_ms` is set, the delay is constant
-/// instead of growing as it does by default.
-fn set_backoff(
-    backoff: &mut Backoff,
-    name: &str,
-    value: Option<&str>,
-    default: &Backoff,
-) -> Result<(), Error> {
-    let plain = Backoff { base_ms: backoff.base_ms, ..Backoff::default() };
-    let is_default = backoff.base_ms == default.base_ms;
-    match (name, value) {
-        ("backoff_base_ms", Some(value)) => {
-            let base_ms = number(name, value)?;
-            *backoff = if *backoff == *default { Backoff::default() } else { *backoff };
-            backoff.base_ms = base_ms;
+/// Sets one of the `backoff_*` settings. Returns false if `name` is none of these.
+fn set_backoff(backoff: &mut Backoff, name: &str, value: &str) -> Result<bool, Error> {
+    match name {
+        "backoff_base_ms" => backoff.base_ms = number(name, value)?,
+        "backoff_factor" => backoff.factor_milli = milli(name, value)?,
+        "backoff_first_exponent" => backoff.first_exponent = number(name, value)?,
+        "backoff_jitter" => {
+            let milli = milli(name, value)?;
+            backoff.jitter_milli =
+                u16::try_from(milli).map_err(|_| invalid_value(name, value, "0 to 1"))?;
         }
-        ("backoff_base_ms", None) if *backoff == plain => *backoff = *default,
-        ("backoff_base_ms", None) => backoff.base_ms = default.base_ms,
-        (_, value) => {
-            let default = if is_default { *default } else { plain };
-            let default = show(&QueueSettings { backoff: default, ..QueueSettings::default() });
-            let value = value.or_else(|| default.get(name).map(String::as_str));
-            let value = value.ok_or_else(|| unknown(name))?;
-            match name {
-                "backoff_factor" => backoff.factor_milli = milli(name, value)?,
-                "backoff_first_exponent" => backoff.first_exponent = number(name, value)?,
-                "backoff_jitter" => {
-                    let milli = milli(name, value)?;
-                    let milli =
-                        u16::try_from(milli).map_err(|_| invalid_value(name, value, "0 to 1"));
-                    backoff.jitter_milli = milli?;
-                }
-                "backoff_max_ms" => backoff.max_ms = number(name, value)?,
-                _ => return Err(unknown(name)),
-            }
-        }
+        "backoff_max_ms" => backoff.max_ms = number(name, value)?,
+        _ => return Ok(false),
     }
-    Ok(())
+    Ok(true)
+}
+
+/// Keeps the delays of an existing queue whose definition is stated again. `wanted` is the result
+/// of the settings in `given`. Up to release 0.3.0, a base implied the factor 1 and no maximum.
+pub fn keep_implied_backoff(
+    wanted: &mut QueueSettings,
+    given: &BTreeMap<String, String>,
+    stored: &QueueSettings,
+) {
+    wanted.has_explicit_backoff = stored.has_explicit_backoff;
+    if stored.has_explicit_backoff || !given.contains_key("backoff_base_ms") {
+        return;
+    }
+    // The factor 1 is stored as 0 or as 1,000.
+    let is_constant = |queue: &QueueSettings| queue.backoff.factor_milli <= 1_000;
+    if is_constant(stored) && (is_constant(wanted) || !given.contains_key("backoff_factor")) {
+        wanted.backoff.factor_milli = stored.backoff.factor_milli;
+    }
+    if stored.backoff.max_ms == 0 && !given.contains_key("backoff_max_ms") {
+        wanted.backoff.max_ms = 0;
+    }
 }
 
 /// Sets a queue setting for consumers, the circuit breaker or automatic deletion. Returns false if
@@ -424,7 +419,7 @@ mod tests {
             expires_ms: Some(60_000),
             track_ms: 3_600_000,
             breaker: Some(Breaker { failure_milli: 250, ..Breaker::default() }),
-            ..QueueSettings::default()
+            ..QueueSettings::defaults_at(FeatureLevel::NEWEST)
         };
         let defaults = QueueSettings::defaults_at(FeatureLevel::NEWEST);
         let mut read = defaults.clone();
@@ -461,27 +456,22 @@ mod tests {
     }
 
     #[test]
-    fn setting_only_the_backoff_base_gives_a_constant_backoff() {
+    fn a_backoff_parameter_changes_no_other() {
         let defaults = QueueSettings::defaults_at(FeatureLevel::NEWEST);
-        let with = |changes: &[(&str, Option<&str>)]| {
-            let mut settings = defaults.clone();
-            for (name, value) in changes {
-                set(&mut settings, name, *value, &defaults).unwrap();
-            }
-            settings.backoff
-        };
-        let base = ("backoff_base_ms", Some("90000"));
-        let constant = Backoff { base_ms: 90_000, ..Backoff::default() };
-        assert_eq!(with(&[base]), constant);
-        let factor = ("backoff_factor", Some("3"));
-        assert_eq!(with(&[base, factor]), Backoff { factor_milli: 3_000, ..constant });
-        let grows = Backoff { factor_milli: 3_000, ..Backoff::NEW_QUEUE_DEFAULT };
-        assert_eq!(with(&[factor]), grows);
-        assert_eq!(with(&[base, factor, ("backoff_factor", None)]).delay_ms(5, 1), 90_000);
-        assert_eq!(with(&[("backoff_base_ms", Some("0"))]), Backoff::default());
-        for changes in [vec![base], vec![factor, ("backoff_factor", None)]] {
-            let reset = [changes, vec![("backoff_base_ms", None)]].concat();
-            assert_eq!(with(&reset), Backoff::NEW_QUEUE_DEFAULT, "{reset:?}");
+        let values = [
+            ("backoff_base_ms", "90000"),
+            ("backoff_factor", "3"),
+            ("backoff_first_exponent", "1"),
+            ("backoff_jitter", "0.5"),
+            ("backoff_max_ms", "7"),
+        ];
+        let (mut settings, mut expected) = (defaults.clone(), show(&defaults));
+        let resets = values.iter().rev().map(|(name, _)| (*name, None));
+        for (name, value) in values.map(|(name, it)| (name, Some(it))).into_iter().chain(resets) {
+            set(&mut settings, name, value, &defaults).unwrap();
+            let value = value.map_or_else(|| show(&defaults)[name].clone(), str::to_owned);
+            expected.insert(name.to_owned(), value);
+            assert_eq!(show(&settings), expected, "{name}");
         }
     }
 

@@ -475,10 +475,19 @@ pub enum Transfer {
         /// The redrive's number, used to look up which headers it changes.
         #[n(1)]
         redrive: u64,
+        /// The due time of a scheduled message, in milliseconds since 1970.
+        #[n(2)]
+        due_ms: Option<i64>,
     },
 }
 
 impl Transfer {
+    /// Returns the time before which the target must not deliver the message.
+    #[must_use]
+    pub fn due_ms(&self) -> Option<i64> {
+        if let Self::Redriven { due_ms, .. } = self { *due_ms } else { None }
+    }
+
     /// Returns the name of this reason in dead-letter headers and message histories.
     #[must_use]
     pub fn reason(&self) -> &'static str {

@@ -58,6 +58,11 @@ pub struct RedriveSpec {
     /// [`DECODING_FILTERS`](crate::level::FeatureLevel::DECODING_FILTERS).
     #[n(8)]
     pub user: Option<Box<RedriveUser>>,
+    /// Whether messages that are not available are selected too. Scheduled ones then move with
+    /// their due times, and the others are stranded. Requires the feature level
+    /// [`COMPLETE_REDRIVES`](crate::level::FeatureLevel::COMPLETE_REDRIVES).
+    #[cbor(n(9), with = "crate::codec::unset", has_nil)]
+    pub selects_all: bool,
 }
 
 /// The user who started a redrive. It is stored because a redrive outlives its session.
@@ -113,8 +118,8 @@ pub struct RedriveProgress {
     /// counted.
     #[n(1)]
     pub moved: u64,
-    /// Number of messages left in the queue because they have no valid target, or are expired RPC
-    /// requests.
+    /// Number of selected messages that stay in the queue, because they are leased, held or expired
+    /// RPC requests, or have no target that accepts them.
     #[n(2)]
     pub stranded: u64,
     /// Number of messages for which the filter could not be evaluated.
@@ -193,8 +198,7 @@ pub struct RedriveTask {
     /// The reason why the redrive failed.
     #[n(9)]
     pub failure: Option<String>,
-    /// Number of available and scheduled messages in the queue when the redrive started, if
-    /// recorded.
+    /// Number of messages that the redrive had to examine when it started, if recorded.
     #[n(10)]
     pub total: Option<u64>,
     /// The part of `progress.moved` that has not reached its target. The redrive stays active until

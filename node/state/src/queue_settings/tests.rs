@@ -1,21 +1,43 @@
 use super::*;
 
+/// The last level at which a delay can be below its base.
+const UNFLOORED: FeatureLevel = FeatureLevel::REACQUIRED_LEASES;
+
+#[test]
+fn a_delay_is_never_below_its_base() {
+    let delays = |backoff: Backoff, failed, level| -> Vec<i64> {
+        (0..500).map(|seed| backoff.delay_ms(failed, seed * 977, level)).collect()
+    };
+    let level = FeatureLevel::BACKOFF_FLOOR;
+    let slow = Backoff { base_ms: 90_000, ..Backoff::NEW_QUEUE_DEFAULT };
+    assert_eq!([1, 9].map(|failed| slow.delay_ms(failed, 7, level)), [90_000; 2]);
+    assert_eq!(slow.delay_ms(1, 7, UNFLOORED), 60_000);
+    assert!(slow.check_floor(UNFLOORED).is_err() && slow.check_floor(level).is_ok());
+
+    let jittered = Backoff { base_ms: 1_000, jitter_milli: 500, ..Backoff::NEW_QUEUE_DEFAULT };
+    let first = delays(jittered, 1, level);
+    assert!(first.iter().all(|delay| (1_000..=1_500).contains(delay)), "{first:?}");
+    assert!(first.iter().filter(|delay| **delay == 1_000).count() < 10, "{first:?}");
+    assert_eq!(delays(jittered, 2, level), delays(jittered, 2, UNFLOORED));
+}
+
 #[test]
 fn a_backoff_grows_to_its_maximum() {
     let backoff =
         Backoff { base_ms: 100, factor_milli: 2_000, max_ms: 1_000, ..Backoff::default() };
-    let delays: Vec<i64> = (1..=6).map(|failed| backoff.delay_ms(failed, 7)).collect();
+    let delays: Vec<i64> = (1..=6).map(|failed| backoff.delay_ms(failed, 7, UNFLOORED)).collect();
     assert_eq!(delays, [100, 200, 400, 800, 1_000, 1_000]);
     let shifted = Backoff { first_exponent: 2, ..backoff };
-    assert_eq!(shifted.delay_ms(1, 7), 400);
-    assert_eq!(Backoff::default().delay_ms(9, 7), 0);
-    assert_eq!(backoff.delay_ms(u32::MAX, 7), 1_000);
+    assert_eq!(shifted.delay_ms(1, 7, UNFLOORED), 400);
+    assert_eq!(Backoff::default().delay_ms(9, 7, UNFLOORED), 0);
+    assert_eq!(backoff.delay_ms(u32::MAX, 7, UNFLOORED), 1_000);
 }
 
 #[test]
 fn jitter_stays_within_its_bounds() {
     let backoff = Backoff { base_ms: 10_000, jitter_milli: 200, ..Backoff::default() };
-    let delays: Vec<i64> = (0..500).map(|seed| backoff.delay_ms(1, seed * 977)).collect();
+    let delays: Vec<i64> =
+        (0..500).map(|seed| backoff.delay_ms(1, seed * 977, UNFLOORED)).collect();
     assert!(delays.iter().all(|delay| (8_000..=12_000).contains(delay)), "{delays:?}");
     assert!(delays.iter().min() < Some(&9_000) && delays.iter().max() > Some(&11_000));
 }
@@ -24,7 +46,8 @@ fn jitter_stays_within_its_bounds() {
 fn jitter_has_sub_second_resolution() {
     for base_ms in [900, 1_999] {
         let backoff = Backoff { base_ms, jitter_milli: 500, ..Backoff::default() };
-        let delays: Vec<i64> = (0..500).map(|seed| backoff.delay_ms(1, seed * 977)).collect();
+        let delays: Vec<i64> =
+            (0..500).map(|seed| backoff.delay_ms(1, seed * 977, UNFLOORED)).collect();
         let (least, most) = (base_ms / 2, base_ms * 3 / 2);
         assert!(delays.iter().all(|delay| (least..=most + 1).contains(delay)), "{delays:?}");
         let tenth = base_ms / 10;
@@ -32,7 +55,7 @@ fn jitter_has_sub_second_resolution() {
         assert!(delays.iter().any(|delay| *delay > most - tenth), "{base_ms}: {delays:?}");
     }
     let longest = Backoff { base_ms: SPAN_MS_MAX, jitter_milli: 1_000, ..Backoff::default() };
-    assert!((0..500).all(|seed| longest.delay_ms(1, seed) <= 2 * SPAN_MS_MAX));
+    assert!((0..500).all(|seed| longest.delay_ms(1, seed, UNFLOORED) <= 2 * SPAN_MS_MAX));
 }
 
 #[test]

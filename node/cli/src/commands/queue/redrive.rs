@@ -94,22 +94,32 @@ pub(super) async fn run(admin: &Admin, args: RedriveArgs, json: bool) -> Result<
         );
         return print_result(json, &text, || json!({ "queue": queue, "redrive": redrive }));
     }
-    let number = OnceLock::new();
+    let (number, mut last) = (OnceLock::new(), v1::RedriveProgress::default());
     let log_progress = |step: &v1::RedriveProgress| {
         number.get_or_init(|| step.redrive);
+        last = *step;
         tracing::info!(examined = step.examined, moved = step.moved, "redriving");
     };
-    let progress = tokio::select! {
-        done = admin.redrive(request, log_progress) => done?,
+    let ended = tokio::select! {
+        ended = admin.redrive(request, log_progress) => ended,
         never = Box::pin(report_waits(admin, &queue, &number)) => match never {},
     };
+    if ended.is_ok() || last.stranded > 0 {
+        print_counts(last, dry_run, json)?;
+    }
+    Ok(ended.map(drop)?)
+}
+
+fn print_counts(
+    progress: v1::RedriveProgress,
+    dry_run: bool,
+    json: bool,
+) -> Result<(), CommandError> {
     let v1::RedriveProgress { examined, moved, stranded, filter_errors, redrive, .. } = progress;
     let verb = if dry_run { "Would move" } else { "Moved" };
     let mut text = format!("{verb} {moved} of {examined} messages");
     if stranded > 0 {
-        text += &format!(
-            "; {stranded} cannot be moved (target queue unknown or deleted, or message too large)"
-        );
+        text += &format!("; {stranded} cannot be moved");
     }
     if filter_errors > 0 {
         text += &format!("; the filter failed to evaluate for {filter_errors}");

@@ -36,7 +36,7 @@ Settings (durations in milliseconds or with a unit: 30s, 7d; sizes in bytes or w
   attempts_counted    deliveries (default) | failures
   backoff_base_ms, backoff_factor, backoff_first_exponent, backoff_max_ms, backoff_jitter
                       redelivery delay after a failure (default: 100 ms, doubling up to 1 minute);
-                      backoff_base_ms alone gives a constant delay; base 0: no delay
+                      never below the base; factor 1: constant; base 0: no delay
   backoff.class.NAME  backoff for one error class: base=1000,factor=2,max=60000 (also
                       first_exponent=, jitter=) | reject | no-retry; up to 16 classes
   dead_letter         dead-letter queue for messages that cannot be delivered

@@ -150,10 +150,7 @@ impl VirtualHost {
         }
         let (old, mut new) = (show(&current), show(&applied));
         let reset = old.keys().filter(|name| !new.contains_key(*name)).cloned().collect();
-        // Setting the base of the backoff can change its other parts.
-        let is_backoff =
-            |name: &str| current.backoff != applied.backoff && name.starts_with("backoff_");
-        new.retain(|name, value| old.get(name) != Some(value) || is_backoff(name));
+        new.retain(|name, value| old.get(name) != Some(value));
         let is_unchanged = |settings: &QueueSettings| *settings == *current;
         let altered = self.system.alter_queue_if(&queue.native, new, reset, false, is_unchanged);
         Box::pin(altered).await.map(drop)

@@ -105,6 +105,8 @@ impl Declaration {
         let attempts = self.number("delivery-limit").or(default_limit).map(|limit| limit + 1);
         let retries = self.string("delayed-retry-type").is_some_and(|kind| kind != "disabled");
         let retry_ms = |key| self.number(key).filter(|_| retries);
+        let base_ms = retry_ms("delayed-retry-min").unwrap_or(0);
+        let max_ms = retry_ms("delayed-retry-max").map(|max_ms| max_ms.max(base_ms));
         let lease_ms = self.number("consumer-disconnected-timeout").map(|ms| ms.max(1_000));
         let (lowest, highest) = self.default_priorities.then_some(QUORUM_PRIORITIES).unzip();
         let stored = |name| if name == MESSAGE_ID.0 { MESSAGE_ID.1 } else { name };
@@ -113,9 +115,9 @@ impl Declaration {
             ("attempts_counted", "failures".into()),
             ("attempts_max", attempts.into()),
             ("auto_delete", self.auto_delete.into()),
-            ("backoff_base_ms", retry_ms("delayed-retry-min").unwrap_or(0).into()),
-            ("backoff_factor", retry_ms("delayed-retry-max").map(|_| 2).into()),
-            ("backoff_max_ms", retry_ms("delayed-retry-max").into()),
+            ("backoff_base_ms", base_ms.into()),
+            ("backoff_factor", max_ms.map_or(1, |_| 2).into()),
+            ("backoff_max_ms", max_ms.unwrap_or(0).into()),
             ("bytes_max", self.number("max-length-bytes").map(|bytes| bytes.max(bytes_min)).into()),
             ("dead_letter_exchange", exchange.map(|name| host::native(host, name)).into()),
             (

@@ -155,7 +155,8 @@ test('a redrive spares later arrivals, and tells if its messages have not arrive
   assert.equal(available('exports'), 1);
   await check(page, 'redrive-blocked');
   cluster.cli(['queue', 'alter', 'archive', '--set=length_max=10']);
-  await card.getByText('completed').waitFor();
+  await card.getByText('1 of the selected messages could not be moved').waitFor();
+  await card.getByText('failed', { exact: true }).waitFor();
   assert.equal(available('archive'), 2);
 });
 

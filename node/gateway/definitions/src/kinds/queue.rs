@@ -4,7 +4,7 @@ use kontiki_amqp::topology::{Arguments, declared_settings, file_declaration, wit
 use kontiki_broker::Error;
 use kontiki_broker::queues::{self, CONSUMED_LABEL, Create, QueueSettings};
 use kontiki_broker::topics::adoption;
-use kontiki_broker::topics::queue_settings::{is_topic_setting, set, show};
+use kontiki_broker::topics::queue_settings::{is_topic_setting, keep_implied_backoff, set, show};
 use kontiki_state::catalog::{
     self, AlterTopic, Catalog, Command, CreateTopic, host, validate_queue_name,
 };
@@ -76,18 +76,9 @@ fn defaults(catalog: &Catalog) -> QueueSettings {
 }
 
 /// Returns the settings that turn `start` into `wanted`.
-fn changed(mut start: QueueSettings, wanted: &QueueSettings, defaults: &QueueSettings) -> Map {
-    let (mut current, mut changed) = (show(&start), show(wanted));
-    changed.retain(|name, value| {
-        if current.get(name) == Some(value) {
-            return false;
-        }
-        // The base of the backoff sorts first, and changes the other parts.
-        if name == "backoff_base_ms" && set(&mut start, name, Some(value), defaults).is_ok() {
-            current = show(&start);
-        }
-        true
-    });
+fn changed(start: &QueueSettings, wanted: &QueueSettings) -> Map {
+    let (current, mut changed) = (show(start), show(wanted));
+    changed.retain(|name, value| current.get(name) != Some(value));
     changed
 }
 
@@ -116,7 +107,7 @@ fn keep_policy(
 
 impl Queue {
     fn new(name: &str, queue: &QueueSettings, others: &Overrides, catalog: &Catalog) -> Self {
-        let mut settings = changed(defaults(catalog), queue, &defaults(catalog));
+        let mut settings = changed(&defaults(catalog), queue);
         for label in STATE_LABELS {
             settings.remove(&format!("label.{label}"));
         }
@@ -199,8 +190,10 @@ impl Queue {
         catalog: &Catalog,
     ) -> Result<(QueueSettings, Overrides), Refusal> {
         let defaults = defaults(catalog);
-        let (mut queue, overrides) = parse(self.all_settings(stored)?, &defaults)?;
+        let given = self.all_settings(stored)?;
+        let (mut queue, overrides) = parse(given.clone(), &defaults)?;
         if let Some(stored) = stored {
+            keep_implied_backoff(&mut queue, &given, &described(stored));
             keep_policy(&described(stored), &mut queue, &defaults)?;
             let state = stored.labels.iter().filter(|it| STATE_LABELS.contains(&it.0.as_str()));
             queue.labels.extend(state.map(|(key, value)| (key.clone(), value.clone())));
@@ -248,7 +241,7 @@ impl Object for Queue {
 
     fn edit(&self, catalog: &Catalog) -> Result<Edit, Refusal> {
         validate_queue_name(&self.name).map_err(Error::from).map_err(at("name"))?;
-        let (found, defaults) = (find_topic(catalog, &self.name, true)?, defaults(catalog));
+        let found = find_topic(catalog, &self.name, true)?;
         let stored = found.and_then(|row| row.queue.as_deref());
         let (queue, overrides) = self.wanted(stored, catalog)?;
         let old = found.and_then(|row| Self::of(row, catalog));
@@ -270,7 +263,7 @@ impl Object for Queue {
         };
         self.describe_risks(&mut edit.report, [stored, &queue], catalog);
         edit.report.data_loss.extend(data_loss::of_topic(&row.overrides, &overrides));
-        let (mut values, all) = (changed(stored.clone(), &queue, &defaults), show(&queue));
+        let (mut values, all) = (changed(stored, &queue), show(&queue));
         values.extend(topic::explicit(&overrides));
         let alter = topic::alteration(row.topic, &row.overrides, overrides);
         let removed = show(stored).into_keys().filter(|name| !all.contains_key(name));

@@ -132,6 +132,7 @@ fn parse_request(request: v1::RedriveRequest) -> Result<Redrive, Error> {
         set_headers: set_headers.into_iter().collect(),
         remove_headers,
         before: None,
+        only_available: false,
     })
 }
 

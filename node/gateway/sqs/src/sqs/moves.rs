@@ -46,6 +46,7 @@ pub(super) async fn start(call: &RequestContext<'_>, out: &mut Writer) -> Result
         target,
         per_second,
         remove_headers: REMOVED_HEADERS.map(str::to_owned).to_vec(),
+        only_available: true,
         ..Redrive::default()
     };
     if redrive.target.is_empty() {
@@ -157,12 +158,11 @@ fn queue_by_arn<'a>(
 }
 
 fn write_task(call: &RequestContext<'_>, arn: &str, task: &Task, out: &mut Writer) {
-    let stranded = task.progress.stranded > 0;
     let (status, failure) = match task.status {
         Status::Running => ("RUNNING", task.failure.as_deref()),
         Status::Cancelling => ("CANCELLING", None),
         Status::Cancelled => ("CANCELLED", None),
-        Status::Completed if stranded => ("FAILED", Some("CouldNotDetermineMessageSource")),
+        Status::Failed if task.is_partial => ("FAILED", Some("CouldNotDetermineMessageSource")),
         Status::Completed => ("COMPLETED", None),
         Status::Failed => ("FAILED", task.failure.as_deref()),
     };

@@ -3,7 +3,7 @@
 use kontiki_broker::queues::{NewMessage, Send};
 use serde_json::{Value, json};
 
-use super::node::TestNode;
+use super::node::{TestNode, wait_until};
 use crate::Options;
 use crate::call::TIMEOUT;
 
@@ -101,4 +101,36 @@ async fn lowering_the_delay_of_a_fifo_queue_releases_stored_messages() {
     assert!(receive(&node, "a.fifo", json!({})).await.is_empty());
     call(&node, "a.fifo", "SetQueueAttributes", delay("0")).await;
     assert_eq!(receive(&node, "a.fifo", json!({"WaitTimeSeconds": 20})).await.len(), 1);
+}
+
+#[tokio::test]
+async fn a_move_task_ignores_invisible_messages_and_fails_for_those_without_a_source() {
+    let node = TestNode::start(Options::default()).await;
+    let arn = |name: &str| format!("arn:aws:sqs:us-east-1:000000000000:{name}");
+    node.call("CreateQueue", json!({"QueueName": "dead"})).await.json();
+    let policy = json!({"deadLetterTargetArn": arn("dead"), "maxReceiveCount": 1}).to_string();
+    let jobs = json!({"QueueName": "jobs", "Attributes": {"RedrivePolicy": policy}});
+    node.call("CreateQueue", jobs).await.json();
+    for delay in [0, 0, 900] {
+        call(&node, "dead", "SendMessage", json!({"MessageBody": "x", "DelaySeconds": delay}))
+            .await;
+    }
+    assert_eq!(receive(&node, "dead", json!({"VisibilityTimeout": 900})).await.len(), 1);
+    let source = json!({"SourceArn": arn("dead")});
+    let newest =
+        async || node.call("ListMessageMoveTasks", &source).await.json()["Results"][0].take();
+    for (destination, status, reason, moved) in [
+        (String::new(), "FAILED", Some("CouldNotDetermineMessageSource"), 0),
+        (arn("jobs"), "COMPLETED", None, 1),
+    ] {
+        let start = json!({"SourceArn": arn("dead"), "DestinationArn": destination});
+        node.call("StartMessageMoveTask", start).await.json();
+        wait_until(async || newest().await["Status"] != "RUNNING").await;
+        let task = newest().await;
+        assert_eq!(
+            (task["Status"].as_str(), task["FailureReason"].as_str()),
+            (Some(status), reason)
+        );
+        assert_eq!(task["ApproximateNumberOfMessagesMoved"], moved);
+    }
 }

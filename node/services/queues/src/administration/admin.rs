@@ -131,12 +131,19 @@ impl Queues {
         let defaults = QueueSettings::defaults_at(self.node.feature_level());
         let mut queue = defaults.clone();
         let mut others = BTreeMap::new();
-        for (name, value) in create.settings {
-            if settings::is_topic_setting(&name) {
-                others.insert(name, value);
+        for (name, value) in &create.settings {
+            if settings::is_topic_setting(name) {
+                others.insert(name.clone(), value.clone());
             } else {
-                settings::set(&mut queue, &name, Some(&value), &defaults)?;
+                settings::set(&mut queue, name, Some(value), &defaults)?;
             }
+        }
+        if let Ok((_, stored)) = self.queue(&name) {
+            let own = adoption::own_settings(&stored);
+            let stored = own.as_ref().unwrap_or(&stored);
+            settings::keep_implied_backoff(&mut queue, &create.settings, stored);
+        } else {
+            queue.backoff.check_floor(self.node.feature_level())?;
         }
         permit(&queue)?;
         check(&create.queue, &queue)?;
@@ -207,6 +214,9 @@ impl Queues {
         permit(&queue, &changed)?;
         check(name, &changed)?;
         changed.check_level(self.node.feature_level())?;
+        if changed.backoff != queue.backoff {
+            changed.backoff.check_floor(self.node.feature_level())?;
+        }
         if dead_letter_target(&changed) != dead_letter_target(&queue) {
             self.node.catalog.read(|catalog| check_event_store(catalog, &changed))?;
         }

@@ -75,9 +75,11 @@ pub fn envelope(
     edits: Option<&RedriveSpec>,
     record: kontiki_records::Record,
 ) -> Record {
-    let mut record = bare(record);
-    let headers = &mut record.headers;
     let target = outgoing.transfer.explicit_target();
+    // A redrive keeps due and expiry times.
+    let mut record = if target.is_some() { unchanged(record) } else { bare(record) };
+    let headers = &mut record.headers;
+    headers.retain(|header| header.name != SENT_AT.as_bytes());
     // The copies that a delay queue's exchange makes are new to their consumers, and must differ.
     let is_published = target.is_none() && !direct && outgoing.message.acquired == 0;
     if !is_published && deaths::text(headers, MESSAGE_ID).is_none() {

@@ -1,4 +1,4 @@
-//! Redrives: move a queue's available messages to another queue or back to their original queue,
+//! Redrives: move a queue's messages to another queue or back to their original queue,
 //! typically out of a dead-letter queue after the cause of the failures is fixed.
 //!
 //! A redrive is stored in its queue's replicated state. The queue's leader moves the messages
@@ -49,6 +49,8 @@ pub struct Redrive {
     pub remove_headers: Vec<String>,
     /// Only messages below this offset are moved. Ignored below feature level 9.
     pub before: Option<u64>,
+    /// Whether scheduled, leased and held messages are ignored, as by an SQS move task.
+    pub only_available: bool,
 }
 
 impl Redrive {
@@ -86,6 +88,8 @@ pub struct Task {
     pub total: u64,
     /// The error message of a failed redrive, or the reason why a running one waits.
     pub failure: Option<String>,
+    /// Whether the redrive ran to its end, and has failed only because messages are stranded.
+    pub is_partial: bool,
 }
 
 /// Removes from a task what a client may not see.
@@ -235,14 +239,16 @@ impl RedriveHandle {
                 Status::Cancelled => Some("was cancelled".to_owned()),
                 Status::Failed => Some(format!("failed ({})", task.failure.unwrap_or_default())),
             };
-            if let Some(how) = ended {
+            let is_new = self.last_progress != Some(task.progress);
+            // The final counts of a partial redrive precede its error.
+            if let Some(how) = ended.filter(|_| !(task.is_partial && is_new)) {
                 let detail = format!(
                     "redrive {} of queue {} {how} after {} messages, which remain in the target",
                     self.number, self.queue, task.progress.moved
                 );
                 return Err(Error::new(Kind::Conflict, Code::REDRIVE_ENDED, detail));
             }
-            if self.last_progress != Some(task.progress) {
+            if is_new {
                 self.last_progress = Some(task.progress);
                 return Ok((task.progress, false));
             }
@@ -262,7 +268,7 @@ impl RedriveHandle {
 
 fn spec(node: &Node, redrive: Redrive, user: RedriveUser) -> Result<RedriveSpec, Error> {
     let Redrive { target, filter, filter_kind, per_second, max, dry_run, .. } = redrive;
-    let Redrive { queue, set_headers, remove_headers, before, .. } = redrive;
+    let Redrive { queue, set_headers, remove_headers, before, only_available, .. } = redrive;
     let filter = (!filter.is_empty()).then(|| {
         let kind = filter_kind.unwrap_or(Language::Cel);
         FilterText { language: kind, text: filter }
@@ -296,6 +302,7 @@ fn spec(node: &Node, redrive: Redrive, user: RedriveUser) -> Result<RedriveSpec,
         remove_headers,
         before,
         user: decodes.then(|| Box::new(user)),
+        selects_all: !only_available && node.supports(FeatureLevel::COMPLETE_REDRIVES),
     })
 }
 
@@ -303,6 +310,18 @@ fn to_task((number, task): (u64, RedriveTask)) -> Task {
     let RedriveTask { spec, status, progress, started_ms, changed_ms, failure, .. } = task;
     let RedriveSpec { target, dry_run, per_second, .. } = spec;
     let total = task.total.unwrap_or(0);
+    // A caller that sees a success may delete the queue, so every client must see a failure.
+    let is_partial = status == Status::Completed && progress.stranded > 0 && !dry_run;
+    let status = if is_partial { Status::Failed } else { status };
+    let stranded = || {
+        format!(
+            "{} of the selected messages could not be moved. Such a message is leased, held or an \
+             expired request, or its target is missing or cannot keep its size or due time. Find \
+             them with `kontiki queue peek`",
+            progress.stranded
+        )
+    };
+    let failure = is_partial.then(stranded).or(failure);
     Task {
         number,
         status,
@@ -314,5 +333,6 @@ fn to_task((number, task): (u64, RedriveTask)) -> Task {
         per_second,
         total,
         failure,
+        is_partial,
     }
 }

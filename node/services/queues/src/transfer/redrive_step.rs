@@ -15,8 +15,8 @@ use kontiki_shards::options::bounds;
 use kontiki_shards::validation::{Validation, without_index};
 use kontiki_shards::{Code, Error, Kind, NameFilter};
 use kontiki_state::queue::{
-    Command, RedriveMove, RedriveProgress, RedriveSpec, RedriveStatus, RedriveStep, RedriveTask,
-    Reply, read as rows, redrive_limits as limits,
+    Command, QueueSettings, RedriveMove, RedriveProgress, RedriveSpec, RedriveStatus, RedriveStep,
+    RedriveTask, Reply, read as rows, redrive_limits as limits,
 };
 use kontiki_storage::id::{Offset, PartitionId, TopicId};
 
@@ -163,6 +163,7 @@ async fn next_step(
         queues,
         name,
         spec: &task.spec,
+        now_ms: shard.time_ms(),
         validation: Validation::new(&queues.node),
         matcher: RedriveFilter { filter, turn: YieldBudget::default() },
         counted: RedriveProgress::default(),
@@ -190,6 +191,8 @@ struct MessageSelector<'a> {
     queues: &'a Queues,
     name: &'a str,
     spec: &'a RedriveSpec,
+    /// The time of the queue's shard.
+    now_ms: i64,
     validation: Validation<'a>,
     matcher: RedriveFilter,
     counted: RedriveProgress,
@@ -228,7 +231,12 @@ impl MessageSelector<'_> {
                 return Ok(position);
             }
             position = offset.0 + 1;
-            if standing != DeliveryState::Available {
+            let is_selectable = match standing {
+                DeliveryState::Available => true,
+                DeliveryState::Scheduled | DeliveryState::Leased => self.spec.selects_all,
+                DeliveryState::Moving => false,
+            };
+            if !is_selectable {
                 continue;
             }
             let matches = match self.matcher.matches(self.name, &message).await {
@@ -240,7 +248,7 @@ impl MessageSelector<'_> {
             self.counted.examined += 1;
             self.counted.filter_errors += u64::from(matches.is_none());
             if matches == Some(true)
-                && let Some((target, validated)) = self.target_of(&message)
+                && let Some((target, validated)) = self.target_of(&message, standing)
             {
                 if let Err(error) = self.check_schema(validated, &message) {
                     if self.counted.examined == 1 {
@@ -270,11 +278,17 @@ impl MessageSelector<'_> {
 
     /// Returns the queue to which a redrive should move a message, and its id if it requires a
     /// schema. Counts the message as `moved`, or as `stranded` if it cannot be moved.
-    fn target_of(&mut self, message: &Message) -> Option<(String, Option<TopicId>)> {
+    fn target_of(
+        &mut self,
+        message: &Message,
+        standing: DeliveryState,
+    ) -> Option<(String, Option<TopicId>)> {
+        // A held message appears as scheduled, without a time.
+        let due_ms = (standing == DeliveryState::Scheduled).then_some(message.lease_until_ms);
         // Skip a request/reply message whose sender has timed out: the reply would be discarded.
-        if caller_deadline(&message.headers)
-            .is_some_and(|until_ms| until_ms <= self.queues.node.wall_ms())
-        {
+        let is_abandoned = caller_deadline(&message.headers)
+            .is_some_and(|until_ms| until_ms <= self.queues.node.wall_ms());
+        if is_abandoned || standing == DeliveryState::Leased || due_ms == Some(0) {
             self.counted.stranded += 1;
             return None;
         }
@@ -287,7 +301,8 @@ impl MessageSelector<'_> {
                 && (settings.length_max == 0
                     || u64::try_from(settings.bytes_max)
                         .is_ok_and(|max| message.body.len() as u64 > max));
-            (!is_dropped && self.fits(at.topic, message)).then_some((name, validated))
+            let keeps_due = due_ms.is_none_or(|at| allows_delay(&settings, at - self.now_ms));
+            (!is_dropped && keeps_due && self.fits(at.topic, message)).then_some((name, validated))
         });
         match &target {
             Some(_) => self.counted.moved += 1,
@@ -309,6 +324,12 @@ impl MessageSelector<'_> {
         let bytes = message.body.len() + key + set.chain(own).sum::<usize>();
         bytes <= limit
     }
+}
+
+/// Whether a queue can delay one message for this long, and then still has it.
+fn allows_delay(settings: &QueueSettings, delay_ms: i64) -> bool {
+    let outlasts = |limit_ms: i64| limit_ms < 0 || delay_ms < limit_ms;
+    !settings.fifo && outlasts(settings.retention_ms) && outlasts(settings.time_to_live_ms)
 }
 
 impl RedriveFilter {

@@ -13,11 +13,13 @@ use crate::level::FeatureLevel;
 use crate::mutant::{self, Mutant};
 use crate::name::validate_queue_name;
 use crate::overlay;
+use crate::queue::delivery::DeliveryState;
 use crate::queue::machine::Machine;
+use crate::queue::message::Location;
 use crate::queue::redrive::limits;
 use crate::queue::{
-    QueueState, RedriveProgress, RedriveSpec, RedriveStatus, RedriveStep, RedriveTask, Reply,
-    Transfer,
+    QueueState, RedriveMove, RedriveProgress, RedriveSpec, RedriveStatus, RedriveStep, RedriveTask,
+    Reply, Transfer, search,
 };
 use crate::rejection::{RedriveUnfinished, Rejection};
 use crate::restore::Progress;
@@ -49,8 +51,10 @@ pub(super) fn start(
     let waits = update.ctx.level >= FeatureLevel::REDRIVE_WAITS;
     let before = spec.before.filter(|_| waits).unwrap_or(u64::MAX);
     let end = update.partition.log_end_offset.min(Offset(before));
-    let empty = update.queue.state.unsettled == 0;
-    let counts = update.queue.state.counts();
+    let state = &update.queue.state;
+    let counts = state.counts();
+    let immovable = if spec.selects_all { counts.leased + state.grace.held } else { 0 };
+    let empty = state.unsettled == 0 && immovable == 0;
     let task = RedriveTask {
         spec: spec.clone(),
         status: if empty { RedriveStatus::Completed } else { RedriveStatus::Running },
@@ -63,7 +67,7 @@ pub(super) fn start(
         outbox_end: update.queue.state.outbox_next,
         failure: None,
         total: (update.ctx.level >= FeatureLevel::SQS_AMQP)
-            .then_some(counts.available + counts.scheduled),
+            .then_some(counts.available + counts.scheduled + immovable),
         in_transfer: waits.then_some(0),
     };
     let number = update.queue.redrives.last().map_or(1, |last| last + 1);
@@ -129,27 +133,11 @@ pub(super) fn step(
         task.failure = Some(reason.clone());
         return Ok(save(update, *redrive, &task));
     }
-    let mut moved = if task.spec.dry_run { counted.moved } else { 0 };
-    if !task.spec.dry_run {
-        for group in moves {
-            for offset in &group.offsets {
-                let Some(next) = divert::detach_unleased(&mut update, *offset)? else { continue };
-                if mutant::is(Mutant::QueueRedriveDrops) && offset.0 % 5 == 2 {
-                    update.discard(next, "")?;
-                    continue;
-                }
-                let target = group.target.clone();
-                let transfer = if task.spec.edits_headers() || task.in_transfer.is_some() {
-                    Transfer::Redriven { target, redrive: *redrive }
-                } else {
-                    Transfer::Diverted { target }
-                };
-                update.dispose(next, transfer)?;
-                moved += 1;
-            }
-        }
-        task.in_transfer = task.in_transfer.map(|count| count + moved);
-    }
+    let moved = if task.spec.dry_run {
+        counted.moved
+    } else {
+        start_transfers(&mut update, *redrive, &mut task, moves)?
+    };
     task.progress.examined += counted.examined;
     task.progress.moved += moved;
     task.progress.stranded += counted.stranded;
@@ -166,6 +154,70 @@ pub(super) fn step(
     }
     task.finish_if_done();
     Ok(save(update, *redrive, &task))
+}
+
+/// Starts to move the messages of a step, and returns their number.
+fn start_transfers(
+    update: &mut QueueUpdate<'_>,
+    redrive: u64,
+    task: &mut RedriveTask,
+    moves: &[RedriveMove],
+) -> Result<u64, Error> {
+    let mut moved = 0;
+    for group in moves {
+        for offset in &group.offsets {
+            // The state may have changed since the leader selected the message.
+            let state = task.spec.selects_all.then(|| state_of(update, *offset)).transpose()?;
+            let due_ms = match state {
+                Some(State::Immovable) => {
+                    task.progress.stranded += 1;
+                    continue;
+                }
+                Some(State::Movable { due_ms }) => due_ms,
+                None => None,
+            };
+            let Some(next) = divert::detach_unleased(update, *offset)? else { continue };
+            if mutant::is(Mutant::QueueRedriveDrops) && offset.0 % 5 == 2 {
+                update.discard(next, "")?;
+                continue;
+            }
+            let target = group.target.clone();
+            let transfer = if task.spec.edits_headers() || task.in_transfer.is_some() {
+                Transfer::Redriven { target, redrive, due_ms }
+            } else {
+                Transfer::Diverted { target }
+            };
+            update.dispose(next, transfer)?;
+            moved += 1;
+        }
+    }
+    task.in_transfer = task.in_transfer.map(|count| count + moved);
+    Ok(moved)
+}
+
+/// The state of a selected message.
+enum State {
+    /// The message is leased or held.
+    Immovable,
+    /// The message moves unless it has left the queue. It is scheduled if it has a due time.
+    Movable { due_ms: Option<i64> },
+}
+
+fn state_of(update: &mut QueueUpdate<'_>, offset: Offset) -> Result<State, Error> {
+    let due_ms = match update.queue.deliveries.get(&offset).map(|delivery| delivery.state) {
+        Some(DeliveryState::Leased { .. }) => return Ok(State::Immovable),
+        Some(DeliveryState::Returned { due_ms }) => due_ms,
+        None => match search::read_row(&mut update.ctx, offset)?.map(|row| row.location) {
+            Some(Location::Held) => return Ok(State::Immovable),
+            Some(Location::InOrder { due_ms }) => due_ms,
+            Some(Location::Due { due_ms }) => Some(due_ms),
+            Some(
+                Location::Ready | Location::GroupHead | Location::Settled | Location::Outbox { .. },
+            )
+            | None => None,
+        },
+    };
+    Ok(State::Movable { due_ms: due_ms.filter(|due_ms| *due_ms > update.ctx.stamp.time_ms) })
 }
 
 /// Whether a transfer belongs to the queue's active redrive.

@@ -249,7 +249,7 @@ impl QueueUpdate<'_> {
         let failed = failure.is_some();
         let backoff = || {
             let seed = next.offset.0 ^ (u64::from(next.message.failed) << 48);
-            backoff.delay_ms(next.message.failed, seed)
+            backoff.delay_ms(next.message.failed, seed, self.ctx.level)
         };
         // No retry follows the last attempt, so a backoff would only delay the dead letter.
         let delay_ms = delay_ms.unwrap_or_else(|| if failed && !is_last { backoff() } else { 0 });

@@ -40,6 +40,7 @@ fn redrive_spec() -> RedriveSpec {
         remove_headers: vec!["shape".to_owned()],
         before: None,
         user: None,
+        selects_all: false,
     }
 }
 

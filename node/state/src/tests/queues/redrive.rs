@@ -185,7 +185,7 @@ fn the_last_ten_tasks_and_those_with_pending_header_edits_are_kept() {
     let (state, space) = (fixture.state(), fixture.shard.space);
     fixture.shard.write();
     let outbox = read::outbox(&fixture.shard.rows, space, QUEUE, &state, 9).unwrap();
-    let transfer = Transfer::Redriven { target: "other".to_owned(), redrive: 16 };
+    let transfer = Transfer::Redriven { target: "other".to_owned(), redrive: 16, due_ms: None };
     assert_eq!(outbox[0].1.transfer, transfer);
     let mut refused = None;
     for number in 17..99 {
@@ -295,4 +295,20 @@ fn a_task_of_an_earlier_level_completes_before_its_messages_arrive() {
     fixture.step(step(2, 0, 3));
     assert_eq!(fixture.arrive(1), RedriveStatus::Running, "earlier transfers were counted");
     assert_eq!(fixture.arrive(2), RedriveStatus::Completed);
+}
+
+#[test]
+fn a_step_keeps_due_times_and_counts_messages_that_were_leased_meanwhile() {
+    let mut fixture = new_fixture();
+    fixture.send(3);
+    fixture.start(RedriveSpec { selects_all: true, ..RedriveSpec::default() }).unwrap();
+    let leased = fixture.receive(2);
+    fixture.settle(&leased[1], Action::Release { delay_ms: Some(60_000), failed: false });
+    let due_ms = fixture.now() + 60_000;
+    assert_eq!(fixture.step(step(1, 0, 3)), (RedriveStatus::Running, 2));
+    assert_eq!(fixture.task().progress.stranded, 1);
+    let state = fixture.state().clone();
+    let outbox = read::outbox(&fixture.shard.rows, fixture.shard.space, QUEUE, &state, 9).unwrap();
+    let due: Vec<_> = outbox.iter().map(|(_, row)| row.transfer.due_ms()).collect();
+    assert_eq!(due, [Some(due_ms), None]);
 }

@@ -86,7 +86,7 @@ pub(super) const QUEUE: &[Setting] = &[
     ("schema_subject", "", "Bodies that do not match this subject are refused."),
     ("track_ms", "", "How long the history of a message is kept; 0 records none."),
     ("attempts_counted", "deliveries failures", "The attempts that attempts_max counts."),
-    ("backoff_base_ms", "", "The delay after a failure. If only this is set, it does not grow."),
+    ("backoff_base_ms", "", "The delay after the first failure. No delay is shorter."),
     ("backoff_factor", "", "Multiplies the delay after each further failure."),
     ("backoff_first_exponent", "", "The power of the factor at the first failure."),
     ("backoff_jitter", "", "The share, 0 to 1, by which the delay varies at random."),

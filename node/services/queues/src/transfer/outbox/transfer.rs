@@ -293,19 +293,24 @@ async fn send_to_target(
         let group = group.or(own.group).filter(|_| target.grouped);
         // After a delay, the expiry time can be a copy of the queue's time to live, which restarts.
         let resets_expiry = own.ttl_after_delay || rules::resets_expiry(&source.settings);
-        // Otherwise a moved message loses its expiry time, unless it returns to the same queue.
+        // Otherwise a dead letter loses its expiry time, unless it returns to the same queue.
         let expires_at_ms = match message.outgoing.transfer.explicit_target() {
             None if resets_expiry && route.goal != TransferGoal::Back => None,
             _ if partition == source.queue => own.expires_ms,
             // An RPC request that is moved by a redrive expires when its caller stops waiting for
             // the reply.
-            Some(_) => {
-                caller_deadline(&record.headers).map(|at| queues.node.raft.time_at_wall_ms(at))
-            }
+            Some(_) => caller_deadline(&record.headers)
+                .map(|at| queues.node.raft.time_at_wall_ms(at))
+                .or(own.own_expiry_ms()),
             None => None,
         };
         let (plain, is_restored) = (Attributes { number, ..Default::default() }, own.is_restored);
-        let own = Attributes { priority, group, expires_at_ms, is_restored, ..plain };
+        // A FIFO queue refuses due times, and must accept its own messages back.
+        let returns_to_fifo = partition == source.queue && source.settings.fifo;
+        let deliver_at_ms = message.outgoing.transfer.due_ms().filter(|_| !returns_to_fifo);
+        let ttl_after_delay = own.ttl_after_delay && deliver_at_ms.is_some();
+        let timed = Attributes { deliver_at_ms, ttl_after_delay, ..plain };
+        let own = Attributes { priority, group, expires_at_ms, is_restored, ..timed };
         if own != plain {
             attributes.push(own);
         }

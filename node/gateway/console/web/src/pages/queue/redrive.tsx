@@ -58,13 +58,13 @@ function DryRun({ task }: { task?: Redrive }): VNode {
     <>
       <p>
         Would move <strong>{plural(moved, 'message')}</strong> to{' '}
-        {target ? <Name name={target} /> : 'their original queues'}. Only available messages move.
-        While a target is full, the redrive waits for room.
+        {target ? <Name name={target} /> : 'their original queues'}, with their due and expiry
+        times. While a target is full, the redrive waits for room.
       </p>
       {stranded > 0 && (
         <p class="caution">
-          {plural(stranded, 'message')} would stay: without an existing target, too large for it, or
-          an expired request.
+          {plural(stranded, 'message')} would stay: leased, held, an expired request, or without a
+          target that can keep its size and due time.
         </p>
       )}
       {filter_errors > 0 && (

@@ -1,0 +1,52 @@
+//! Backoffs of which a definition names only some parameters.
+
+use kontiki_broker::FeatureLevel;
+use kontiki_broker::queues::Create;
+
+use super::*;
+
+const CONSTANT: &str = "backoff_base_ms = '1s', backoff_factor = 1, backoff_max_ms = 0";
+
+fn file(settings: &str) -> Vec<String> {
+    texts(&format!("[[queue]]\nname = 'q'\nsettings = {{ {settings} }}"))
+}
+
+/// Applies settings, and returns the resulting base, factor and maximum.
+async fn applied(session: &Session, settings: &str) -> (i64, u32, i64) {
+    converge(session, &file(settings), None).await;
+    let backoff = session.queue_info("q").unwrap().settings.backoff;
+    (backoff.base_ms, backoff.factor_milli, backoff.max_ms)
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_omitted_parameter_has_its_default() {
+    let session = start().await;
+    assert_eq!(applied(&session, "backoff_base_ms = '90s'").await, (90_000, 2_000, 60_000));
+    assert_eq!(applied(&session, CONSTANT).await, (1_000, 1_000, 0));
+    assert_eq!(applied(&session, "backoff_base_ms = '1s'").await, (1_000, 2_000, 60_000));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_queue_of_an_earlier_level_keeps_what_its_base_implied() {
+    let mut config = testing::start(&Disk::new(), 1_000_000);
+    config.spec.features.newest = FeatureLevel::REACQUIRED_LEASES;
+    let session = TestNode::start(config).await.session();
+    // Release 0.3.0 stored this for the base alone.
+    applied(&session, &CONSTANT.replace("factor = 1", "factor = 0")).await;
+    for same in ["backoff_base_ms = '1s'", CONSTANT] {
+        assert!(converge(&session, &file(same), None).await.is_empty(), "{same}");
+    }
+    for factor in [None, Some(("backoff_factor", "1"))] {
+        let settings = [("backoff_base_ms", "1s")].into_iter().chain(factor);
+        let settings = settings.map(|(name, text)| (name.to_owned(), text.to_owned())).collect();
+        let again =
+            Create { queue: "q".into(), settings, validate_only: false, if_not_exists: true };
+        session.create_queue(again).await.unwrap();
+    }
+    assert_eq!(applied(&session, "backoff_base_ms = '2s'").await, (2_000, 0, 0));
+    assert_eq!(applied(&session, "backoff_base_ms = 5, backoff_factor = 3").await, (5, 3_000, 0));
+    assert_eq!(applied(&session, "").await, (100, 2_000, 60_000));
+
+    let error = apply(&session, &file("backoff_base_ms = '90s'")[0], false, false).await;
+    assert!(error.is_err_and(|it| it.detail.contains("above backoff_max_ms (60000)")));
+}
