@@ -1,5 +1,7 @@
 """Operations on exchanges, which route to queues, topics and each other."""
 
+import uuid
+
 import exchange_model
 import queue_writers
 import settings
@@ -110,15 +112,20 @@ def toggle_binding(world: World, exchange: str, target: str, key: str, label: st
         "item": draw.item(),
         "key": draw.one(*ROUTING_KEYS),
         "via": draw.feature("grpc", "amqp", "amqp-transaction", "units"),
+        "is_retried": draw.chance(0.3, "deduplication-ids"),
     },
 )
-def publish(world: World, exchange: str, item: Item, key: str, via: str) -> None:
+def publish(
+    world: World, exchange: str, item: Item, key: str, via: str, is_retried: bool = False
+) -> None:
+    """Publishes a message, and with `is_retried` repeats it with its deduplication id."""
     model = get_exchange(world, exchange)
     size = min(map(int, settings.MESSAGE_BYTES_MAX))
     message = queue_writers.message_for(item, size, via)
     targets = exchange_model.route(world.exchanges, exchange, key, message.label)
     queues = [world.queues[it] for it in targets if it in world.queues]
-    sent = queue_writers.outgoing(message)
+    explicit = str(uuid.uuid4()) if is_retried else ""
+    sent = queue_writers.outgoing(message, deduplication_id=explicit)
     request = exchange_pb2.PublishRequest(exchange=model.name)
     request.messages.add(routing_key=key, message=encode_message(sent))
     connection, response = world.clients.native.connection, exchange_pb2.PublishResponse
@@ -129,17 +136,18 @@ def publish(world: World, exchange: str, item: Item, key: str, via: str) -> None
     # A refusal by one target would leave the outcome for the others open.
     if any(queue.is_limited for queue in queues):
         return
-    if via.startswith("amqp"):
-        queue_writers.publish_amqp(world, model.name, key, message, in_transaction=via != "amqp")
-    elif via == "units":
-        world.clients.native.unit(timeout=TIMEOUT_S).publish(model.name, key, sent).commit()
-    else:
-        done = connection.call("Exchanges/Publish", request, response, idempotent=False)
-        equal("refused", "the error", done.results[0].error.message, "")
-        equal("routing", "the number of copies", done.results[0].queues, len(targets))
+    for _ in range(1 + is_retried):
+        if via.startswith("amqp"):
+            queue_writers.publish_amqp(world, model.name, key, message, 0, explicit, via != "amqp")
+        elif via == "units":
+            world.clients.native.unit(timeout=TIMEOUT_S).publish(model.name, key, sent).commit()
+        else:
+            done = connection.call("Exchanges/Publish", request, response, idempotent=False)
+            equal("refused", "the error", done.results[0].error.message, "")
+            equal("routing", "the number of copies", done.results[0].queues, len(targets))
     for queue in queues:
         copy = queue_writers.message_for(item, size, via)
-        queue.send(copy, queue.identity(copy, ""))
+        queue.send(copy, queue.identity(copy, explicit))
     for topic in (world.topics[it] for it in targets if it in world.topics):
         first = topic.partitions[0]
         first.last_write = first.end

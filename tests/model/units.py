@@ -90,8 +90,9 @@ def unit(
             work.append(events.new_events(payloads, None), expect=condition)
     if not len(work):
         return
+    key_name = f"{world.prefix}{items[0][0]}"
     if mode != "commit":
-        work.key(f"{world.prefix}{items[0][0]}")
+        work.key(key_name)
     if payloads and mode == "conflict":
         with refused("a wrong revision", kontiki.AppendConflictError):
             work.commit()
@@ -101,6 +102,9 @@ def unit(
         require(not outcome.duplicate, "unit", "a new unit is reported as a duplicate")
         if mode == "repeat":
             require(work.commit().duplicate, "unit", "a key was committed twice")
+            other = world.clients.native.unit(timeout=TIMEOUT_S).key(key_name)
+            with refused("the key of other work", kontiki.ConflictError):
+                other.publish("", f"{world.prefix}elsewhere", b"").commit()
         positions = zip(records, outcome.records, strict=True)
         written = [(it, at.partition, at.offset) for (it, _), at in positions]
     elif decide(world, work, mode == "prepare", between):

@@ -107,15 +107,15 @@ impl<C: Command> Handler<C> {
     async fn respond(&self, message: &v1::IncomingMessage) -> Result<Response, Error> {
         let id = message::non_empty(message, message::COMMAND_ID);
         let key = id.map(|id| format!("command:{}:{id}", self.queue));
-        if let Some(key) = &key
-            && let Some(stored) = self.repository.store().client().describe_key(key).await?
-            && stored.committed
-        {
-            return self.reply(json::decode(key, &stored.result)?, None).await;
-        }
-        let command: C = message::decode(message)?;
         let mut retries = Retries::default();
         loop {
+            if let Some(key) = &key
+                && let Some(stored) = self.repository.store().client().describe_key(key).await?
+                && stored.committed
+            {
+                return self.reply(json::decode(key, &stored.result)?, None).await;
+            }
+            let command: C = message::decode(message)?;
             match Box::pin(self.execute(&command, key.as_deref(), message)).await {
                 Ok((decision, position)) => return self.reply(decision, position).await,
                 Err(error) => retries.wait(error).await?,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kontiki_client::events::{Append, EventStore, Read, Selection, StreamLimits, new_event};
 use kontiki_client::transactions::{Outcome, Unit};
-use kontiki_client::v1;
+use kontiki_client::{codes, v1};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -328,7 +328,10 @@ pub(crate) struct Retries(u64);
 impl Retries {
     /// Waits before the next attempt. Returns `error` if it is no conflict, or one too many.
     pub(crate) async fn wait(&mut self, error: Error) -> Result<(), Error> {
-        if !error.is_conflict() || self.0 == RETRIES_MAX {
+        // A concurrent delivery has committed the key, as another user or with another decision.
+        let is_key_taken =
+            matches!(&error, Error::Client(it) if it.code == codes::FINGERPRINT_MISMATCH);
+        if !(error.is_conflict() || is_key_taken) || self.0 == RETRIES_MAX {
             return Err(error);
         }
         tokio::time::sleep(Duration::from_millis(self.0)).await;

@@ -249,6 +249,10 @@ impl FeatureLevel {
     pub const LOST_PASSWORDS: Self = Self(12);
     /// The feature level from which a feed's owner can change, also through a restore.
     pub const FEED_OWNERS: Self = Self(12);
+    /// The feature level from which an idempotency key stores its unit's user and destinations.
+    pub const KEY_SCOPES: Self = Self(12);
+    /// The feature level from which a topic behind an exchange honors deduplication ids.
+    pub const TOPIC_DEDUPLICATION: Self = Self(12);
     /// The newest level that this release supports.
     pub const NEWEST: Self = Self(12);
 

@@ -17,7 +17,9 @@ pub use self::apply::apply;
 pub use self::command::{Command, Decider, EPOCH_MAX, KeyClaim, Participant, Phase, Step, Write};
 pub use self::part::Target;
 pub use self::reply::{Refusal, Reply, StepReply, WriteResult};
-pub use self::rows::{KeyRow, KeyState, Origin, ProducerRow, State, Totals, Transaction, UnitRef};
+pub use self::rows::{
+    KeyRow, KeyScope, KeyState, Origin, ProducerRow, State, Totals, Transaction, UnitRef,
+};
 pub use crate::transaction_id::{Decision, ProducerIdentity, TransactionId};
 
 /// Maximum length of a transactional id or an idempotency key, in bytes.

@@ -255,6 +255,8 @@ pub struct Evidence {
     pub idempotent_publish_from: Ms,
     /// The time from which the feature level makes consumers survive a leader change.
     pub stored_consumers_from: Ms,
+    /// The time from which the feature level makes idempotency keys store their destinations.
+    pub key_scopes_from: Ms,
     /// How the cluster recovered after all faults had ended.
     pub end: RunEnd,
 }

@@ -97,6 +97,9 @@ impl Run {
         if level < FeatureLevel::STORED_CONSUMERS {
             self.evidence.stored_consumers_from = now;
         }
+        if level < FeatureLevel::KEY_SCOPES {
+            self.evidence.key_scopes_from = now;
+        }
         if level == FeatureLevel::NEWEST {
             return Ok(());
         }

@@ -1,4 +1,5 @@
-//! Keys of the indexes of a partition: those of an event store, and that of lookups by key.
+//! Keys of the indexes of a partition: those of an event store, that of lookups by key, and that
+//! of deduplication ids.
 //!
 //! ```text
 //! 29 [partition u64]
@@ -12,7 +13,10 @@
 //!    8 removed    [offset u64]                                 a removed event's stream and type
 //!    9 merged     [stream length u16][stream][type]            the offset of their merged row 8
 //!   10 removals                                                the number of removals
+//!   11 published  [period u64][id, 16 bytes]                   the record with a deduplication id
 //! ```
+
+use std::ops::Range;
 
 use bytes::{BufMut as _, Bytes};
 
@@ -31,6 +35,7 @@ const LOOKUP: u8 = 7;
 const REMOVED: u8 = 8;
 const MERGED: u8 = 9;
 const REMOVALS: u8 = 10;
+const PUBLISHED: u8 = 11;
 
 /// Length of the part of a key that precedes its index's own fields.
 const PREFIX_BYTES: usize = SPACE_BYTES + 1 + 8 + 1;
@@ -116,6 +121,19 @@ impl IndexKeys {
     #[must_use]
     pub fn lookups(self) -> KeyRange {
         KeyRange::prefix(&self.build(LOOKUP, &[]))
+    }
+
+    /// Key of a deduplication id that was published to a topic in a period.
+    #[must_use]
+    pub fn published(self, period: u64, id: &[u8; 16]) -> Bytes {
+        self.build(PUBLISHED, &[&period.to_be_bytes(), id])
+    }
+
+    /// Key range of the [`published`](Self::published) rows of some periods.
+    #[must_use]
+    pub fn published_in(self, periods: Range<u64>) -> KeyRange {
+        let first = |period| self.published(period, &[0; 16]);
+        KeyRange { start: first(periods.start), end: first(periods.end) }
     }
 
     fn build(self, index: u8, fields: &[&[u8]]) -> Bytes {
@@ -209,7 +227,7 @@ mod tests {
     fn the_layout_is_fixed() {
         let keys = IndexKeys { space: Space::first(ShardId(2)), partition: PartitionId(7) };
         let prefix = b"\0\0\0\x02\0\0\0\x01\x1d\0\0\0\0\0\0\0\x07";
-        let layouts: [(Bytes, &[u8]); 10] = [
+        let layouts: [(Bytes, &[u8]); 11] = [
             (keys.stream("a"), b"\x01a"),
             (keys.event("a", 5), b"\x02\0\x01a\0\0\0\0\0\0\0\x05"),
             (keys.event_id(b"0123456789abcdef"), b"\x030123456789abcdef"),
@@ -220,6 +238,7 @@ mod tests {
             (keys.removed(Offset(5)), b"\x08\0\0\0\0\0\0\0\x05"),
             (keys.merged("a", "T"), b"\x09\0\x01aT"),
             (keys.removals(), b"\x0a"),
+            (keys.published(5, b"0123456789abcdef"), b"\x0b\0\0\0\0\0\0\0\x050123456789abcdef"),
         ];
         for (key, rest) in layouts {
             assert_eq!(key, [prefix, rest].concat());

@@ -199,6 +199,9 @@ class _BaseUnit(ABC):
     ) -> U:
         """Sets the idempotency key: a later unit with the same key writes nothing.
 
+        That unit is a duplicate, or raises `ConflictError` if it has other destinations, or
+        another user and no fingerprint.
+
         Args:
             fingerprint: A digest of the request. A repeat with another one is a `ConflictError`.
             result: A value to return to repeats, at most 4,096 bytes.

@@ -50,7 +50,9 @@ pub enum Expected {
 }
 
 impl IdempotencyKey {
-    /// Creates a key of 1 to 255 bytes. All clients share one namespace of keys.
+    /// Creates a key of 1 to 255 bytes. All clients share one namespace of keys, so a unit with a
+    /// committed key fails with CONFLICT if it has other destinations, or another user and no
+    /// fingerprint.
     #[must_use]
     pub fn new(name: impl Into<String>) -> Self {
         let mut key = v1::IdempotencyKey::default();

@@ -7,7 +7,7 @@ use kontiki_state::settings::{CleanupPolicy, Overrides};
 
 use super::exchanges::{bind, bodies, bound, exchange, publication, queue};
 use super::node::{TestNode, node, node_with, record, records};
-use crate::exchanges::{BindingSpec, BindingTarget, ExchangeKind, Publication};
+use crate::exchanges::{BindingSpec, BindingTarget, ExchangeKind, Publication, Publish};
 use crate::produce::{Data, RecordSet};
 use crate::queues::{Action, NewMessage, Receive, Settle};
 use crate::transactions::unit::{UNIT_BYTES_MAX, Unit, UnitWrite, WriteOutcome};
@@ -92,6 +92,45 @@ async fn many_batches_count_as_one_send_and_are_deduplicated_together() {
     let [WriteOutcome::Sent(sent)] = &outcomes[..] else { panic!("{outcomes:?}") };
     assert!(sent[9].duplicate && sent[9].message_id == sent[0].message_id, "{sent:?}");
     assert_eq!(bodies(&node, "jobs").await.len(), 9);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_bound_topic_stores_each_deduplication_id_once_within_five_minutes() {
+    let node = node().await;
+    node.create("log", 1, Overrides::default()).await;
+    exchange(&node, "x", ExchangeKind::Fanout).await;
+    let to = BindingTarget::Topic("log".to_owned());
+    node.session.bind(BindingSpec { to, ..bound("x", "", "") }).await.unwrap();
+    // Publishes messages whose bodies are their ids. Returns those that are reported as duplicates.
+    let duplicates = async |in_unit: bool, ids: &[&'static str]| {
+        let with_id = |id: &&str| {
+            let mut one = publication("", id);
+            one.message.deduplication_id = id.replace('-', "");
+            one
+        };
+        let messages: Vec<_> = ids.iter().map(with_id).collect();
+        let outcomes = if in_unit {
+            let outcome = commit(&node, vec![publish("x", messages)]).await.unwrap().remove(0);
+            let WriteOutcome::Published(all) = outcome else { panic!("{outcome:?}") };
+            all
+        } else {
+            let timeout = Duration::from_secs(5);
+            let request = Publish { exchange: "x".to_owned(), messages, timeout };
+            node.session.publish(request).await.unwrap().into_iter().map(Result::unwrap).collect()
+        };
+        let repeated = ids.iter().zip(outcomes).filter(|(_, it)| it.copies[0].duplicate);
+        repeated.map(|(id, _)| *id).collect::<String>()
+    };
+    assert_eq!(duplicates(false, &["a", "-", "b", "a", "-"]).await, "a");
+    assert_eq!(duplicates(true, &["c", "-", "b", "c", "d"]).await, "bc");
+    assert_eq!(duplicates(false, &["a", "d", "e"]).await, "ad");
+    tokio::time::sleep(Duration::from_secs(290)).await;
+    assert_eq!(duplicates(false, &["a", "d", "e"]).await, "ade");
+    tokio::time::sleep(Duration::from_secs(20)).await;
+    assert_eq!(duplicates(false, &["a"]).await + &duplicates(true, &["a", "b"]).await, "a");
+    let fetched = node.fetch("log", &[(0, 0)], Duration::ZERO).await.remove(0).unwrap();
+    let values: Vec<_> = records(&fetched.batches).into_iter().map(|(.., value)| value).collect();
+    assert_eq!(values, ["a", "-", "b", "-", "c", "-", "d", "e", "a", "b"]);
 }
 
 #[tokio::test(start_paused = true)]

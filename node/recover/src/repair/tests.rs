@@ -222,7 +222,8 @@ fn a_transaction_follows_the_shard_that_knows_the_most() {
     let participant = |id| Participant { shard: ShardId(id), has_outputs: true, has_inputs: false };
     let (deadline_ms, participants) = (60_000, vec![participant(1), participant(2)]);
     let stage = |partition| {
-        let writes = vec![Write::Produce { append: append(partition), wall_ms: None }];
+        let writes =
+            vec![Write::Produce { append: append(partition), wall_ms: None, deduplication: None }];
         Step::Stage { id, deadline_ms, piece: Some(0), writes, staged_bytes_max: None }
     };
     let finish = Step::Finish { id, deadline_ms, decision: Decision::Commit, phase: Phase::All };
@@ -354,7 +355,7 @@ fn a_lost_staged_batch_aborts_a_prepared_unit_and_is_skipped_in_a_committed_one(
         let mut cluster = ClusterState::with_topic();
         let (deadline_ms, participants) = (60_000, participants.clone());
         cluster.step(1, Step::Begin { id, deadline_ms, participants, key: None, open_max: 10 });
-        let writes = vec![Write::Produce { append: append(1), wall_ms: None }];
+        let writes = vec![Write::Produce { append: append(1), wall_ms: None, deduplication: None }];
         let stage = Step::Stage { id, deadline_ms, piece: Some(0), writes, staged_bytes_max: None };
         let stage = Command::from(transaction::Command { steps: vec![stage] }).encode();
         let state = cluster.shards.get_mut(&ShardId(1)).unwrap();

@@ -33,6 +33,7 @@ pub(crate) fn find(
 }
 
 /// A queue or stream that messages are routed to.
+#[derive(Debug)]
 pub struct Destination {
     /// The name of the queue or topic.
     pub name: String,

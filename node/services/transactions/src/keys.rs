@@ -1,18 +1,25 @@
 //! Idempotency keys: validates them, and recognizes the repeat of a committed unit of work.
 
 use kontiki_shards::{Code, Error, Kind};
+use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::rejection::TransactionRejection;
 use kontiki_state::transaction::{KeyClaim, KeyRow, KeyState};
 use kontiki_storage::id::ShardId;
 
 use crate::propose::rejection_error;
-use crate::unit::{FINGERPRINT_BYTES_MAX, IdempotencyKey, RESULT_BYTES_MAX, UnitOutcome};
-use crate::{TransactionId, Transactions};
+use crate::unit::{
+    FINGERPRINT_BYTES_MAX, IdempotencyKey, RESULT_BYTES_MAX, UnitOutcome, UnitWrite,
+};
+use crate::{TransactionId, Transactions, scope};
 
 impl Transactions {
     /// Validates an idempotency key, and returns its shard and the write that claims it.
-    pub(crate) fn claim(&self, key: IdempotencyKey) -> Result<(ShardId, KeyClaim), Error> {
-        let IdempotencyKey { name, fingerprint, result, retention } = key;
+    pub(crate) fn claim(
+        &self,
+        key: IdempotencyKey,
+        writes: &[UnitWrite],
+    ) -> Result<(ShardId, KeyClaim), Error> {
+        let IdempotencyKey { name, fingerprint, result, retention, user } = key;
         let shard = self.shard_of("idempotency key", &name)?;
         for (field, bytes, limit) in [
             ("the size of the key's fingerprint", fingerprint.len(), FINGERPRINT_BYTES_MAX),
@@ -31,12 +38,14 @@ impl Transactions {
             let expected = format!("1 to {limit} ms (broker.transactions.key_retention_ms_max)");
             return Err(Error::invalid("the key's retention", retention_ms, &expected));
         }
+        let has_scope = self.node.supports(FeatureLevel::KEY_SCOPES);
         let claim = KeyClaim {
             name,
             fingerprint: fingerprint.to_vec(),
             result: result.to_vec(),
             retention_ms: retention_ms.cast_signed(),
             keys_max: options.keys_max,
+            scope: has_scope.then(|| scope::of(writes, user.as_deref())),
         };
         Ok((shard, claim))
     }
@@ -88,10 +97,25 @@ fn resolve(
             Err(rejection_error(TransactionRejection::FingerprintMismatch(claim.name.clone())))
         }
         KeyState::Committed { .. } => {
+            check_scope(claim, &row)?;
             let duplicate = Some(row.result.into());
             Ok(UnitOutcome { id: row.transaction, duplicate, writes: Vec::new() })
         }
     }
+}
+
+/// Refuses a unit that has the key of `row`, but is not a repeat of the unit that committed it.
+fn check_scope(claim: &KeyClaim, row: &KeyRow) -> Result<(), Error> {
+    let Some((stored, new)) = row.scope.zip(claim.scope) else { return Ok(()) };
+    let Some(cause) = scope::difference(stored, new, !claim.fingerprint.is_empty()) else {
+        return Ok(());
+    };
+    let detail = format!(
+        "idempotency key {:?} was committed {cause}, so this unit of work is no repeat and has \
+         written nothing: give each application its own prefix for keys",
+        claim.name
+    );
+    Err(Error::new(Kind::Conflict, Code::FINGERPRINT_MISMATCH, detail))
 }
 
 #[cfg(test)]
@@ -105,12 +129,15 @@ mod tests {
     const COMMITTED: KeyState = KeyState::Committed { expires_ms: 5 };
 
     fn row(transaction: TransactionId, state: KeyState, fingerprint: u8) -> Option<KeyRow> {
-        Some(KeyRow { transaction, state, fingerprint: vec![fingerprint], result: b"ok".to_vec() })
+        let (fingerprint, result) = (vec![fingerprint], b"ok".to_vec());
+        Some(KeyRow { transaction, state, fingerprint, result, scope: None })
     }
 
     fn answer(error: Error, row: Result<Option<KeyRow>, Error>) -> Result<UnitOutcome, Error> {
         let (name, fingerprint, result) = ("k".to_owned(), vec![1], Vec::new());
-        let claim = KeyClaim { name, fingerprint, result, retention_ms: 1, keys_max: 1 };
+        // The rows have no scope, like those of earlier releases, so they match any.
+        let scope = Some(scope::of(&[], Some("ann")));
+        let claim = KeyClaim { name, fingerprint, result, retention_ms: 1, keys_max: 1, scope };
         resolve(&claim, Some(OWN), error, row)
     }
 

@@ -5,7 +5,7 @@
 //! It stores nothing itself, so the coordinator's leader can continue from the rows if it fails.
 //!
 //! * [`unit`](mod@unit): a unit of work; `submit`: commits or prepares one
-//! * `keys`: idempotency keys and duplicates
+//! * `keys`: idempotency keys and duplicates; `scope`: tells a retry from other work
 //! * `plan`: turns its writes into shard writes; `parts`: groups them by shard and by command
 //! * `protocol`: stages and decides a unit; `finish`: performs the decision of any transaction
 //! * `events`: decides a unit together with its append of events
@@ -34,6 +34,7 @@ mod propose;
 mod protocol;
 mod query;
 mod recovery;
+mod scope;
 mod submit;
 mod tasks;
 mod timeouts;

@@ -2,6 +2,7 @@
 //! fit into one Raft command.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
 
 use bytes::Bytes;
 use kontiki_state::codec;
@@ -9,7 +10,9 @@ use kontiki_state::queue::ConsumerWakeup;
 use kontiki_state::transaction::{KeyClaim, Participant, Write};
 use kontiki_storage::id::{PartitionId, ShardId};
 
-use crate::plan::PlannedWrite;
+use crate::Transactions;
+use crate::plan::{Content, PlannedWrite};
+use crate::protocol::Failure;
 
 /// Maximum size of a piece, unless it has only one write. Raft accepts at least 3 MiB with any
 /// `raft.link_message_bytes_max`; the rest is left for the other steps of the command.
@@ -24,15 +27,57 @@ const PIECE_INPUTS_MAX: usize = 4_096;
 /// The writes of one `Stage` or `Execute` step.
 #[derive(Debug, Default)]
 pub(crate) struct Piece {
-    pub(crate) writes: Vec<Write>,
-    /// The payloads, to which the writes refer by index.
-    pub(crate) payloads: Vec<Bytes>,
+    contents: Vec<Content>,
     /// For each write, its index in the plan; `None` for the idempotency key.
     pub(crate) planned: Vec<Option<usize>>,
     /// The size of the encoded writes and their payloads.
     bytes: usize,
+    /// The share of `bytes` that is not encoded yet.
+    pub(crate) deferred_bytes: usize,
     /// The number of settlements and offsets.
     inputs: usize,
+}
+
+impl Piece {
+    /// Takes the writes and the payloads to which they refer by index, after encoding those that
+    /// are deferred.
+    pub(crate) fn encode(
+        &mut self,
+        service: &Transactions,
+    ) -> Result<(Vec<Write>, Vec<Bytes>), Failure> {
+        let mut encoded = Vec::with_capacity(self.contents.len());
+        for (content, &planned) in take(&mut self.contents).into_iter().zip(&self.planned) {
+            encoded.push(match content {
+                Content::Encoded(write, payload) => (write, payload),
+                Content::Deferred(batch) => {
+                    let batch = batch.encode(service);
+                    let (write, payload) = batch.map_err(|error| Failure { error, planned })?;
+                    (write, Some(payload))
+                }
+            });
+        }
+        Ok(number_payloads(encoded))
+    }
+}
+
+/// Separates writes from their payloads, and gives each write the index of its payload.
+fn number_payloads(encoded: Vec<(Write, Option<Bytes>)>) -> (Vec<Write>, Vec<Bytes>) {
+    let (mut writes, mut payloads) = (Vec::with_capacity(encoded.len()), Vec::new());
+    for (mut write, payload) in encoded {
+        let index = u16::try_from(payloads.len()).expect("at most PIECE_WRITES_MAX");
+        match &mut write {
+            Write::Produce { append, .. } => append.payload = index,
+            Write::Send(enqueue) => enqueue.payload = index,
+            Write::Settle(_)
+            | Write::Position(_)
+            | Write::Offsets(_)
+            | Write::Key(_)
+            | Write::Open { .. } => {}
+        }
+        writes.push(write);
+        payloads.extend(payload);
+    }
+    (writes, payloads)
 }
 
 /// The writes of a unit of work to one shard.
@@ -60,37 +105,33 @@ impl Part {
         self.targets.iter().copied().collect()
     }
 
-    /// Returns the size of the encoded writes and their payloads.
+    /// Returns the size of the writes and payloads that are encoded already.
     pub(crate) fn bytes(&self) -> usize {
-        self.pieces.iter().map(|piece| piece.bytes).sum()
+        self.pieces.iter().map(|piece| piece.bytes - piece.deferred_bytes).sum()
     }
 
-    fn push(&mut self, planned: Option<usize>, mut write: Write, payload: Option<Bytes>) {
-        if write.is_output() {
+    fn push(&mut self, planned: Option<usize>, content: Content) {
+        if let Some(target) = content.target() {
             self.participant.has_outputs = true;
             self.outputs.extend(planned);
-            self.targets.extend(write.target());
+            self.targets.insert(target);
         } else {
             self.participant.has_inputs = true;
         }
-        // A command can name only one queue. New messages matter more than unblocked ones.
-        if let Write::Send(enqueue) = &write
-            && !matches!(self.brings, Some(ConsumerWakeup::Messages(..)))
-        {
-            self.brings =
-                Some(ConsumerWakeup::Messages(enqueue.queue, enqueue.header.record_count));
-        } else if let Write::Settle(settle) = &write {
-            self.brings.get_or_insert(ConsumerWakeup::Unblocked(settle.queue));
-        }
-        let bytes = codec::encode(0, &write).len() + payload.as_ref().map_or(0, Bytes::len);
-        let inputs = match &write {
-            Write::Settle(settle) => settle.settlements.len(),
-            Write::Offsets(stage) => stage.offsets.len(),
-            Write::Position(_) => 1,
-            Write::Produce { .. } | Write::Send(_) | Write::Key(_) | Write::Open { .. } => 0,
+        let (bytes, deferred_bytes, (inputs, wakeup)) = match &content {
+            Content::Encoded(write, payload) => {
+                let bytes = codec::encode(0, write).len() + payload.as_ref().map_or(0, Bytes::len);
+                (bytes, 0, inputs_and_wakeup(write))
+            }
+            Content::Deferred(batch) => (batch.bytes_max, batch.bytes_max, (0, batch.wakeup())),
         };
+        // A command can name only one queue. New messages matter more than unblocked ones.
+        let has_messages = |it| matches!(it, Some(ConsumerWakeup::Messages(..)));
+        if self.brings.is_none() || (has_messages(wakeup) && !has_messages(self.brings)) {
+            self.brings = wakeup;
+        }
         let has_room = |piece: &Piece| {
-            piece.writes.len() < PIECE_WRITES_MAX
+            piece.contents.len() < PIECE_WRITES_MAX
                 && piece.bytes + bytes <= PIECE_BYTES_MAX
                 && piece.inputs + inputs <= PIECE_INPUTS_MAX
         };
@@ -98,21 +139,26 @@ impl Part {
             self.pieces.push(Piece::default());
         }
         let piece = self.pieces.last_mut().expect("a piece was added if there was none");
-        let index = u16::try_from(piece.payloads.len()).expect("at most PIECE_WRITES_MAX");
-        match &mut write {
-            Write::Produce { append, .. } => append.payload = index,
-            Write::Send(enqueue) => enqueue.payload = index,
-            Write::Settle(_)
-            | Write::Position(_)
-            | Write::Offsets(_)
-            | Write::Key(_)
-            | Write::Open { .. } => {}
-        }
-        piece.writes.push(write);
-        piece.payloads.extend(payload);
+        piece.contents.push(content);
         piece.planned.push(planned);
         piece.bytes += bytes;
+        piece.deferred_bytes += deferred_bytes;
         piece.inputs += inputs;
+    }
+}
+
+/// Returns a write's number of settlements and offsets, and the consumers that it can wake.
+fn inputs_and_wakeup(write: &Write) -> (usize, Option<ConsumerWakeup>) {
+    match write {
+        Write::Send(enqueue) => {
+            (0, Some(ConsumerWakeup::Messages(enqueue.queue, enqueue.header.record_count)))
+        }
+        Write::Settle(settle) => {
+            (settle.settlements.len(), Some(ConsumerWakeup::Unblocked(settle.queue)))
+        }
+        Write::Offsets(stage) => (stage.offsets.len(), None),
+        Write::Position(_) => (1, None),
+        Write::Produce { .. } | Write::Key(_) | Write::Open { .. } => (0, None),
     }
 }
 
@@ -131,15 +177,16 @@ pub(crate) fn set_coordinator(parts: &mut Vec<Part>, shard: ShardId) {
 /// Returns the parts of a unit, the coordinator's first. The first output's shard coordinates,
 /// because it can then decide and finish its outputs in one command.
 pub(crate) fn split(writes: Vec<PlannedWrite>, key: Option<(ShardId, KeyClaim)>) -> Vec<Part> {
-    let first = writes.iter().find(|planned| planned.write.is_output()).or(writes.first());
+    let first = writes.iter().find(|planned| planned.content.target().is_some()).or(writes.first());
     let coordinator = first.map(|planned| planned.shard);
     let mut parts: BTreeMap<ShardId, Part> = BTreeMap::new();
     // The key comes first, so that its shard refuses a duplicate without staging anything.
     if let Some((shard, claim)) = key {
-        parts.entry(shard).or_insert_with(|| Part::new(shard)).push(None, Write::Key(claim), None);
+        let content = Content::Encoded(Write::Key(claim), None);
+        parts.entry(shard).or_insert_with(|| Part::new(shard)).push(None, content);
     }
-    for (index, PlannedWrite { shard, write, payload, .. }) in writes.into_iter().enumerate() {
-        parts.entry(shard).or_insert_with(|| Part::new(shard)).push(Some(index), write, payload);
+    for (index, PlannedWrite { shard, content, .. }) in writes.into_iter().enumerate() {
+        parts.entry(shard).or_insert_with(|| Part::new(shard)).push(Some(index), content);
     }
     let own = coordinator.and_then(|shard| parts.remove(&shard));
     own.into_iter().chain(parts.into_values()).collect()

@@ -17,6 +17,8 @@ mod rates;
 mod size;
 mod subject;
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use kontiki_events::UnitAppend;
 use kontiki_queues::staging::unknown_queue;
@@ -24,8 +26,9 @@ use kontiki_shards::{Code, Error, Kind, PartitionLocation, Share};
 use kontiki_state::partition::BatchHeader;
 use kontiki_state::queue::Action;
 use kontiki_state::transaction::Write;
-use kontiki_storage::id::ShardId;
+use kontiki_storage::id::{PartitionId, ShardId};
 
+pub(crate) use self::batches::MessageBatch;
 use self::planner::Planner;
 use self::rates::Rates;
 use self::size::UnitSize;
@@ -42,10 +45,27 @@ pub(crate) struct PlannedWrite {
     pub source: usize,
     /// The shard that hosts the write's target.
     pub shard: ShardId,
-    /// The write. Its payload index is 0.
-    pub write: Write,
-    /// The record batch of an output.
-    pub payload: Option<Bytes>,
+    /// The write itself.
+    pub content: Content,
+}
+
+/// The content of a write to one shard.
+#[derive(Debug)]
+pub(crate) enum Content {
+    /// A write whose payload index is 0, and the record batch of an output.
+    Encoded(Write, Option<Bytes>),
+    /// Messages of a large unit, which are encoded only when they are staged.
+    Deferred(MessageBatch),
+}
+
+impl Content {
+    /// Returns the partition or queue that an output goes to; `None` for an input.
+    pub(crate) fn target(&self) -> Option<PartitionId> {
+        match self {
+            Self::Encoded(write, _) => write.target(),
+            Self::Deferred(batch) => Some(batch.partition()),
+        }
+    }
 }
 
 /// The shard writes of a unit of work.
@@ -59,6 +79,8 @@ pub(crate) struct Plan {
     pub share: Share,
     /// The send rates, which the caller takes before it proposes the writes.
     pub rates: Rates,
+    /// The time that the unit needs beyond the default timeout, because of its size.
+    pub extra_time: Duration,
     /// One entry for each of `writes`.
     summaries: Vec<(Subject, Summary)>,
     /// For each write of the unit, its outcome before any result is added.
@@ -84,8 +106,14 @@ struct Origin {
 ///
 /// # Errors
 /// A write is invalid, its target does not exist, or it exceeds a limit of the unit or the node.
-pub(crate) async fn plan(service: &Transactions, writes: Vec<UnitWrite>) -> Result<Plan, Error> {
-    let size = UnitSize::before(&writes);
+pub(crate) async fn plan(
+    service: &Transactions,
+    writes: Vec<UnitWrite>,
+    is_buffered: bool,
+) -> Result<Plan, Error> {
+    let staged_bytes_max = service.node.options.transactions.staged_bytes_max;
+    let limit = is_buffered.then(|| usize::try_from(staged_bytes_max).unwrap_or(usize::MAX));
+    let size = UnitSize::before(&writes, limit);
     let mut planner = Planner::new(service, size, service.node.reserve_write(0)?);
     for write in writes {
         planner.add(write).await?;

@@ -14,6 +14,7 @@ use kontiki_state::transaction::{
     Decider, Participant, Phase, Refusal, Reply, Step, StepReply, WriteResult,
 };
 use kontiki_storage::id::ShardId;
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use crate::finish::{Finish, Results};
@@ -23,6 +24,7 @@ use crate::parts::{Part, Piece};
 use crate::propose::{
     GRACE, definite, may_be_applied, outcome_unknown, rejection_error, with_grace,
 };
+use crate::unit::UNIT_BYTES_MAX;
 use crate::{Decision, TransactionId, Transactions};
 
 /// The step that follows staging.
@@ -124,7 +126,8 @@ impl Attempt {
     /// Commits a unit for which [`is_single_step`](Self::is_single_step) holds.
     pub(crate) async fn execute(mut self, service: &Transactions) -> Result<Outputs, Failure> {
         let (id, mut part) = (self.id, self.parts.swap_remove(0));
-        let Piece { writes, payloads, planned, .. } = part.pieces.swap_remove(0);
+        let mut piece = part.pieces.swap_remove(0);
+        let (writes, payloads) = piece.encode(service)?;
         let execute = (Step::Execute { id, writes }, payloads);
         let proposal =
             service.execute_in_order(id, execute, part.targets(), part.brings, self.deadline);
@@ -134,7 +137,7 @@ impl Attempt {
             Err(error) => return Err(error.into()),
         };
         if let Some(refusal) = reply.refusal {
-            return Err(Failure::refused(refusal, &planned));
+            return Err(Failure::refused(refusal, &piece.planned));
         }
         let Some(StepReply::Finished(results)) = reply.steps.pop() else {
             return Err(self.unknown_execution().into());
@@ -252,8 +255,9 @@ impl Attempt {
             open_max: service.node.options.transactions.open_max,
         };
         // The row must exist before any other part, or recovery could not find that part.
-        let (shard, own) = pieces.remove(0);
-        if let Err((failure, may_exist)) = self.stage(service, shard, Some(begin), own).await {
+        let ((shard, own), memory) = (pieces.remove(0), Semaphore::new(UNIT_BYTES_MAX));
+        let staged = self.stage(service, shard, Some(begin), own, &memory).await;
+        if let Err((failure, may_exist)) = staged {
             if may_exist {
                 self.abort(service, &self.parts[..1]).await;
             }
@@ -261,7 +265,7 @@ impl Attempt {
         }
         let mut others = Vec::with_capacity(pieces.len());
         for (shard, own) in pieces {
-            others.push(self.stage(service, shard, None, own));
+            others.push(self.stage(service, shard, None, own, &memory));
         }
         let Err((failure, _)) = try_join_all(others).await else { return Ok(()) };
         self.abort(service, &self.parts).await;
@@ -270,16 +274,22 @@ impl Attempt {
 
     /// Stages the pieces of a part one at a time, so that a large unit neither fills the queue of
     /// proposals nor is reordered by retries. An error also says if any step may have been applied.
+    /// `memory` limits the bytes that the parts of a large unit encode at the same time.
     async fn stage(
         &self,
         service: &Transactions,
         shard: ShardId,
         mut begin: Option<Step>,
         pieces: Vec<Piece>,
+        memory: &Semaphore,
     ) -> Result<(), (Failure, bool)> {
         let (id, deadline_ms) = (self.id, self.deadline_ms);
         let staged_bytes_max = Some(service.node.options.transactions.staged_bytes_max);
-        for (number, Piece { writes, payloads, planned, .. }) in (0_u32..).zip(pieces) {
+        for (number, mut piece) in (0_u32..).zip(pieces) {
+            let bytes = u32::try_from(piece.deferred_bytes.min(UNIT_BYTES_MAX)).expect("32 MiB");
+            let _permit = memory.acquire_many(bytes).await.expect("the semaphore is never closed");
+            let (writes, payloads) =
+                piece.encode(service).map_err(|failure| (failure, number > 0))?;
             let stage =
                 Step::Stage { id, deadline_ms, piece: Some(number), writes, staged_bytes_max };
             let steps = begin.take().into_iter().chain([stage]).collect();
@@ -287,7 +297,7 @@ impl Attempt {
                 match service.propose(shard, steps, payloads, None, self.deadline).await {
                     Ok(Reply { refusal: None, .. }) => continue,
                     Ok(Reply { refusal: Some(refusal), steps }) => {
-                        (Failure::refused(refusal, &planned), !steps.is_empty())
+                        (Failure::refused(refusal, &piece.planned), !steps.is_empty())
                     }
                     Err(error) => {
                         let may_exist = may_be_applied(&error);

@@ -31,6 +31,9 @@ struct Submission {
     key: Option<(ShardId, KeyClaim)>,
     deadline: Instant,
     deadline_ms: i64,
+    /// The most time that a large unit may add to the deadline; none if it has set its timeout.
+    extra_time_max: Duration,
+    is_buffered: bool,
     /// The id of the latest attempt that was proposed.
     proposed: Option<TransactionId>,
 }
@@ -43,10 +46,10 @@ impl Transactions {
     /// With [`Kind::Unknown`], the unit may be committed. With any other kind, none of its writes
     /// is or will be visible.
     #[boxed]
-    pub async fn commit_unit(self: &Arc<Self>, unit: Unit) -> Result<UnitOutcome, Error> {
+    pub async fn commit_unit(self: &Arc<Self>, mut unit: Unit) -> Result<UnitOutcome, Error> {
         let started = Instant::now();
-        let key = unit.key.map(|key| self.claim(key)).transpose()?;
-        let outcome = self.submit(unit.writes, Goal::Commit, key, unit.timeout).await?;
+        let key = unit.key.take().map(|key| self.claim(key, &unit.writes)).transpose()?;
+        let outcome = self.submit(unit, Goal::Commit, key).await?;
         if outcome.duplicate.is_none() {
             self.metrics.observe_commit(Form::Unit, started);
         }
@@ -59,29 +62,40 @@ impl Transactions {
     /// # Errors
     /// The unit has no idempotency key, or is refused. With [`Kind::Unknown`], it may be prepared.
     #[boxed]
-    pub async fn prepare_unit(self: &Arc<Self>, unit: Unit) -> Result<UnitOutcome, Error> {
+    pub async fn prepare_unit(self: &Arc<Self>, mut unit: Unit) -> Result<UnitOutcome, Error> {
         let expected = "a key, by which the prepared unit of work can be found after a crash";
-        let key =
-            unit.key.ok_or_else(|| Error::invalid("the idempotency key", "unset", expected))?;
-        let (shard, claim) = self.claim(key)?;
+        let key = unit
+            .key
+            .take()
+            .ok_or_else(|| Error::invalid("the idempotency key", "unset", expected))?;
+        let (shard, claim) = self.claim(key, &unit.writes)?;
         let goal = Goal::Prepare { retention_ms: claim.retention_ms };
-        self.submit(unit.writes, goal, Some((shard, claim)), unit.timeout).await
+        self.submit(unit, goal, Some((shard, claim))).await
     }
 
     async fn submit(
         self: &Arc<Self>,
-        writes: Vec<UnitWrite>,
+        Unit { writes, timeout, is_buffered, .. }: Unit,
         goal: Goal,
         key: Option<(ShardId, KeyClaim)>,
-        timeout: Option<Duration>,
     ) -> Result<UnitOutcome, Error> {
         self.hashed_shards()?;
         let longest = Duration::from_millis(self.node.options.transactions.timeout_ms_max);
+        let extra_time_max =
+            timeout.map_or(longest.saturating_sub(TIMEOUT_DEFAULT), |_| Duration::ZERO);
         let timeout = timeout.unwrap_or(TIMEOUT_DEFAULT.min(longest));
         let timeout_ms = i64::try_from(timeout.as_millis()).unwrap_or(i64::MAX);
         self.check_timeout(timeout_ms)?;
         let (deadline, deadline_ms) = (Instant::now() + timeout, self.node.time_ms() + timeout_ms);
-        let mut submission = Submission { goal, key, deadline, deadline_ms, proposed: None };
+        let mut submission = Submission {
+            goal,
+            key,
+            deadline,
+            deadline_ms,
+            extra_time_max,
+            is_buffered,
+            proposed: None,
+        };
         let error = match Box::pin(self.attempt_with_retries(&mut submission, writes)).await {
             Err(error) if error.kind != Kind::Unknown => error,
             result => return result,
@@ -137,7 +151,8 @@ impl Transactions {
         writes: Vec<UnitWrite>,
     ) -> Result<UnitOutcome, Error> {
         let (goal, deadline) = (submission.goal, submission.deadline);
-        let planned = tokio::time::timeout_at(deadline, Box::pin(plan(self, writes))).await;
+        let planning = Box::pin(plan(self, writes, submission.is_buffered));
+        let planned = tokio::time::timeout_at(deadline, planning).await;
         let timed_out = |_| Error::leader_timeout("the consumer group of a unit of work");
         let mut plan = planned.map_err(timed_out)?.map_err(definite)?;
         let count = plan.writes.len();
@@ -160,7 +175,10 @@ impl Transactions {
         }
         self.node.grow_write(&mut plan.share, parts.iter().map(Part::bytes).sum())?;
         plan.rates.take(self)?;
-        let (id, deadline_ms) = (self.random_id(coordinator), submission.deadline_ms);
+        let extra_time = plan.extra_time.min(submission.extra_time_max);
+        let extra_ms = i64::try_from(extra_time.as_millis()).expect("at most timeout_ms_max");
+        let (deadline, deadline_ms) = (deadline + extra_time, submission.deadline_ms + extra_ms);
+        let id = self.random_id(coordinator);
         let key = submission.key.as_ref().map(|(_, claim)| claim.name.clone());
         let attempt = Attempt { id, goal, key, deadline, deadline_ms, parts };
         submission.proposed = Some(id);

@@ -11,7 +11,8 @@ use kontiki_queues::exchanges::{Publication, PublishOutcome};
 use kontiki_queues::{NewMessage, SendOutcome, Settle};
 use kontiki_state::transaction::TransactionId;
 
-/// Maximum size of a unit of work, in bytes. Each copy of a published message counts.
+/// Maximum size of a unit of work that is not [buffered](Unit::is_buffered), in bytes. Each copy of
+/// a published message counts.
 pub const UNIT_BYTES_MAX: usize = 32 << 20;
 /// Maximum length of an idempotency key or a transactional id, in bytes.
 pub const NAME_BYTES_MAX: usize = 255;
@@ -27,10 +28,14 @@ pub const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 pub struct Unit {
     /// The writes. Outputs to the same partition or queue are stored in this order.
     pub writes: Vec<UnitWrite>,
-    /// If set, a later unit with the same key does nothing.
+    /// If set, a later unit with the same key writes nothing: it is a duplicate, or is refused if
+    /// it is other work.
     pub key: Option<IdempotencyKey>,
     /// The time within which the unit must be committed or prepared; `None` for the default.
     pub timeout: Option<Duration>,
+    /// Whether a gateway holds the messages in its own bounded buffer, as for an AMQP transaction.
+    /// Their copies may then exceed [`UNIT_BYTES_MAX`], up to `staged_bytes_max`.
+    pub is_buffered: bool,
 }
 
 /// One write of a [`Unit`].
@@ -97,12 +102,15 @@ pub enum UnitWrite {
 pub struct IdempotencyKey {
     /// The key: 1 to [`NAME_BYTES_MAX`] bytes.
     pub name: String,
-    /// A digest of the request. A repeat with a different one is an error.
+    /// A digest of the request. A repeat with a different one is an error. A repeat with the same
+    /// one may come from another user.
     pub fingerprint: Bytes,
     /// The value that a repeat gets.
     pub result: Bytes,
     /// How long the key is kept; `None` for the node's default.
     pub retention: Option<Duration>,
+    /// The user who submits the unit; `None` without a login. The session sets it.
+    pub user: Option<String>,
 }
 
 /// The result of committing or preparing a [`Unit`].

@@ -24,6 +24,7 @@ mod spill;
 mod staged_send;
 mod staged_settle;
 mod tick;
+mod topic_ids;
 mod track;
 mod transferred;
 mod transition;

@@ -4,7 +4,7 @@ use kontiki_storage::id::{NodeId, PartitionId};
 use minicbor::{Decode, Encode};
 
 use crate::partition::Append;
-use crate::queue::{ConsumerWakeup, Enqueue, EnqueueReply};
+use crate::queue::{Attributes, ConsumerWakeup, Enqueue, EnqueueReply};
 use crate::rejection::Rejection;
 
 /// Writes to one queue or stream that are applied at most once. A repeat gets the original results.
@@ -75,6 +75,11 @@ pub enum Write {
         /// The wall-clock time, if it differs from the cluster's monotonic clock.
         #[n(1)]
         wall_ms: Option<i64>,
+        /// The deduplication ids; a topic ignores the other attributes. A batch is stored whole or
+        /// not at all, so it is rejected if only some of its records are duplicates. Requires the
+        /// feature level [`TOPIC_DEDUPLICATION`](crate::level::FeatureLevel::TOPIC_DEDUPLICATION).
+        #[n(2)]
+        attributes: Option<Vec<Attributes>>,
     },
 }
 

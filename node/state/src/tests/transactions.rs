@@ -329,7 +329,7 @@ fn enqueue(queue: PartitionId, bytes: u32) -> Enqueue {
 
 fn produce(partition: PartitionId, bytes: u32) -> Write {
     let append = Append { partition, payload: 0, header: header(bytes), leader_term: None };
-    Write::Produce { append, wall_ms: None }
+    Write::Produce { append, wall_ms: None, deduplication: None }
 }
 
 fn send(bytes: u32) -> Write {
@@ -345,7 +345,7 @@ fn offset(partition: u32, offset: u64) -> Write {
 
 fn claim(name: &str) -> KeyClaim {
     let (name, fingerprint, result) = (name.to_owned(), vec![1], vec![2, 3]);
-    KeyClaim { name, fingerprint, result, retention_ms: DAY_MS, keys_max: 100 }
+    KeyClaim { name, fingerprint, result, retention_ms: DAY_MS, keys_max: 100, scope: None }
 }
 
 fn key(name: &str) -> Write {

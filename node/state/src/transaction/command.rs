@@ -8,7 +8,7 @@ use crate::partition::Append;
 use crate::partition::events::AppendEvents;
 use crate::partition::transaction::AdvancePosition;
 use crate::queue::{ConsumerWakeup, Enqueue, StageSettle};
-use crate::transaction::{Decision, ProducerIdentity, TransactionId, UnitRef};
+use crate::transaction::{Decision, KeyScope, ProducerIdentity, TransactionId, UnitRef};
 
 /// Steps that one shard applies in order. The first refusal skips the remaining steps; the earlier
 /// ones keep their effect. Every step can be repeated safely, except [`Step::Execute`] and
@@ -334,6 +334,10 @@ pub enum Write {
         /// The wall-clock time, if it differs from the cluster's monotonic clock.
         #[n(1)]
         wall_ms: Option<i64>,
+        /// The deduplication id of the batch's only record, which is checked at commit. Requires
+        /// [`TOPIC_DEDUPLICATION`](crate::level::FeatureLevel::TOPIC_DEDUPLICATION).
+        #[cbor(n(2), with = "minicbor::bytes")]
+        deduplication: Option<[u8; 16]>,
     },
     /// Stores a batch of messages in a queue at commit. The batch has no producer or origin.
     #[n(1)]
@@ -422,4 +426,8 @@ pub struct KeyClaim {
     /// Maximum number of keys on the shard.
     #[n(4)]
     pub keys_max: u64,
+    /// Stored with the key, for the node that gets a repeat to compare. Requires the feature level
+    /// [`KEY_SCOPES`](crate::level::FeatureLevel::KEY_SCOPES).
+    #[n(5)]
+    pub scope: Option<KeyScope>,
 }

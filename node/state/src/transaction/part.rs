@@ -112,6 +112,8 @@ pub(crate) enum StagedWrite {
         /// The staged batch's slot; `None` if the payload is still that of the current command.
         #[n(2)]
         slot: Option<u64>,
+        #[cbor(n(3), with = "minicbor::bytes")]
+        deduplication: Option<[u8; 16]>,
     },
     /// A batch for a queue, with reserved capacity.
     #[n(1)]

@@ -233,6 +233,20 @@ pub struct KeyRow {
     /// The value that a repeat gets.
     #[cbor(n(3), with = "minicbor::bytes")]
     pub result: Vec<u8>,
+    /// The scope of the unit that claimed the key; `None` if the feature level was too low.
+    #[n(4)]
+    pub scope: Option<KeyScope>,
+}
+
+/// The properties of a unit of work that its retries share, unlike other work with the same key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+pub struct KeyScope {
+    /// A digest of the names of the unit's destinations.
+    #[cbor(n(0), with = "minicbor::bytes")]
+    pub destinations: [u8; 16],
+    /// A digest of the user's name; `None` without a login.
+    #[cbor(n(1), with = "minicbor::bytes")]
+    pub user: Option<[u8; 16]>,
 }
 
 impl KeyRow {

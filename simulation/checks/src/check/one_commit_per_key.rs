@@ -1,16 +1,16 @@
 //! An idempotency key lets only one unit of work commit.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::units::{Units, response, violation};
 use super::{Check, Evidence, Violation};
-use crate::history::UnitResponse;
+use crate::history::{UnitResponse, UnitSpec};
 
 /// Checks the units that share an idempotency key.
 pub const ONE_COMMIT_PER_KEY: Check = Check {
     name: "one_commit_per_key",
     guarantee: "at most one unit of work with the same idempotency key commits, and a duplicate \
-                gets the result that this unit stored",
+                has the destinations of this unit and gets its result",
     run,
 };
 
@@ -33,8 +33,19 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
             let text = format!("a duplicate got the result {result:?}, which its key never had");
             return Err(violation(&ONE_COMMIT_PER_KEY, text, &[unit.op]));
         }
+        if let Some(owner) = owner
+            && owner.op.invoked.min(unit.op.invoked) >= evidence.key_scopes_from
+            && destinations(owner.spec) != destinations(unit.spec)
+        {
+            let text = "a unit with other destinations was dropped as a duplicate".to_owned();
+            return Err(violation(&ONE_COMMIT_PER_KEY, text, &[owner.op, unit.op]));
+        }
     }
     Ok(())
+}
+
+fn destinations(unit: &UnitSpec) -> BTreeSet<&str> {
+    unit.writes.iter().map(|(at, _)| at.topic.as_str()).collect()
 }
 
 #[cfg(test)]
@@ -71,6 +82,16 @@ mod tests {
         for history in histories {
             history.assert_fails(&ONE_COMMIT_PER_KEY, "two units committed with key \"k\"");
         }
+    }
+
+    #[test]
+    fn a_unit_with_other_destinations_is_no_duplicate() {
+        let history = |target| {
+            let sample = Sample::default().commit(unit(Some("k"), &[("a", 1)]), committed());
+            sample.commit(unit(Some("k"), &[(target, 2)]), duplicate(1))
+        };
+        history("a/1").assert_passes(&ONE_COMMIT_PER_KEY);
+        history("b").assert_fails(&ONE_COMMIT_PER_KEY, "other destinations");
     }
 
     #[test]

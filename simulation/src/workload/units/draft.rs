@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use kontiki_client::NewRecord;
 use kontiki_client::transactions::{IdempotencyKey, Unit};
-use rand::Rng as _;
 use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom as _, SliceRandom as _};
+use rand::{Rng as _, SeedableRng as _};
 
 use super::{describe, is_queue, message, targets};
 use crate::history::{PartitionName, RecordName, UnitSpec};
@@ -39,7 +39,12 @@ impl Drafts {
             unit.key(IdempotencyKey::new(key.as_str()).result(result));
         }
         let mut writes = Vec::new();
-        for at in random_targets(&mut context.rng) {
+        // A retry has the targets of its key. Other targets stand for another application.
+        let seed = match &key {
+            Some(key) if context.rng.random_bool(0.9) => crc32c::crc32c(key.as_bytes()).into(),
+            Some(_) | None => context.rng.random(),
+        };
+        for at in random_targets(&mut SmallRng::seed_from_u64(seed)) {
             let (name, rng) = (self.next_name(context), &mut context.rng);
             // Long values are stored outside the Raft log.
             let padding_bytes = if rng.random_bool(0.05) { 4_000..6_000 } else { 0..100 };

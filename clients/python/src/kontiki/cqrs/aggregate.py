@@ -11,14 +11,14 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, ClassVar, Generic, TypeVar
 
-from kontiki import _callbacks
+from kontiki import _callbacks, _codes
 from kontiki._connection import logger
 from kontiki.client import Client
 from kontiki.conditions import Count
 from kontiki.conversion import Conversion
 from kontiki.cqrs import _json, _round_trip, _structure, _types, _wire
 from kontiki.cqrs.errors import IncompleteHistoryError, UndecodableEventError
-from kontiki.errors import AppendConflictError, InvalidError, KontikiError
+from kontiki.errors import AppendConflictError, ConflictError, InvalidError, KontikiError
 from kontiki.event_store import EventPage
 from kontiki.events import EventFilter, NewEvent
 from kontiki.messages import Data
@@ -277,11 +277,14 @@ class Repository(Generic[A]):
 
 
 def retry_conflicts(attempt: Callable[[], T]) -> T:
-    """Calls `attempt` until it raises no `AppendConflictError`."""
+    """Calls `attempt` until it conflicts with no other writer's events or idempotency key."""
     for conflicts in range(_CONFLICTS_MAX):
         try:
             return attempt()
-        except AppendConflictError:
+        except ConflictError as error:
+            is_key_taken = error.code == _codes.FINGERPRINT_MISMATCH
+            if not is_key_taken and not isinstance(error, AppendConflictError):
+                raise
             time.sleep(random.uniform(0, conflicts / 500))
     return attempt()
 

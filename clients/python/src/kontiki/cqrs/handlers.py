@@ -120,11 +120,11 @@ class CommandHandlers(Generic[A]):
         """Returns the decision that counts, and the position of its last event, or else 0."""
         command_id = _wire.text(message, _wire.COMMAND_ID)
         key = f"command:{message.queue}:{command_id}" if command_id else None
-        if key and (stored := self._client.describe_key(key)) and stored.committed:
-            return _json.decode(stored.result, _Decision, key), 0
         return retry_conflicts(lambda: self._execute(message, key))
 
     def _execute(self, message: Message, key: str | None) -> tuple[_Decision, int]:
+        if key and (stored := self._client.describe_key(key)) and stored.committed:
+            return _json.decode(stored.result, _Decision, key), 0
         command = _wire.decode(message, self._handlers)
         aggregate = self._repository.load(_wire.first_field(command))
         try:

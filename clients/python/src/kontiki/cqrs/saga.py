@@ -154,8 +154,6 @@ class SagaRunner(Service, Generic[S]):
         """
         with _rejecting(message):
             id, input, key = self._decode(message)
-            if key and (stored := self._repository.client.describe_key(key)) and stored.committed:
-                return
         retry_conflicts(lambda: self._step(id, input, key, message))
 
     def _decode(self, message: Message) -> tuple[str, object, str | None]:
@@ -179,6 +177,8 @@ class SagaRunner(Service, Generic[S]):
 
     def _step(self, id: str, input: object, key: str | None, message: Message) -> None:
         with _rejecting(message):
+            if key and (stored := self._repository.client.describe_key(key)) and stored.committed:
+                return
             saga = self._repository.load(id)
         _callbacks.call(saga.react, "react", input)
         if not saga._unsaved:

@@ -1,7 +1,7 @@
 //! Commits and prepares units of work. A unit counts as one request, and each of its writes passes
 //! the checks of the same request outside a unit.
 
-use kontiki_access::{Kind, Right};
+use kontiki_access::{Kind, Principal, Right};
 use kontiki_shards::Error;
 use kontiki_transactions::unit::{Unit, UnitOutcome, UnitWrite};
 
@@ -70,7 +70,11 @@ impl Session {
 
     fn check_unit(&self, verb: Verb, unit: &mut Unit) -> Result<(), Error> {
         self.caller.admit()?;
-        if let Some(key) = &unit.key {
+        if let Some(key) = &mut unit.key {
+            key.user = match self.caller.client.principal() {
+                Principal::Anonymous => None,
+                Principal::User(name) => Some(name.to_string()),
+            };
             self.caller.authorize_verb(verb, &key.name)?;
             // A prepared unit also claims its key, and gets the stored result if it is a duplicate.
             if verb == Verb::PrepareUnit {

@@ -54,6 +54,7 @@ fn other_part(pipeline: &Pipeline, receipt: &str) -> (Vec<Write>, Bytes) {
         result: Vec::new(),
         retention_ms: 3_600_000,
         keys_max: 10,
+        scope: None,
     };
     let built = services.log.build_batch(TOPIC, pipeline.partition, data(record(b"result")));
     let (location, header, payload) = built.unwrap();
@@ -61,7 +62,7 @@ fn other_part(pipeline: &Pipeline, receipt: &str) -> (Vec<Write>, Bytes) {
     let parsed = services.queues.parse_settlements(&pipeline.input, &acknowledge(receipt));
     let (queue, settlements, reasons) = parsed.unwrap();
     let settle = StageSettle { queue: queue.partition, settlements, reasons };
-    let produce = Write::Produce { append, wall_ms: None };
+    let produce = Write::Produce { append, wall_ms: None, deduplication: None };
     (vec![Write::Key(claim), produce, Write::Settle(settle)], payload)
 }
 

@@ -8,8 +8,10 @@ use super::pipeline::{
     ALL, LAYOUTS, Layout, NONE, Pipeline, RESULT, keyed, name_in, pass_seconds, send,
 };
 use crate::testing::eventually;
+use crate::tests::exchanges::{bodies, publication};
+use crate::tests::node::node;
 use crate::transactions::Decision;
-use crate::transactions::unit::{IdempotencyKey, Unit, UnitOutcome};
+use crate::transactions::unit::{IdempotencyKey, Unit, UnitOutcome, UnitWrite};
 use crate::{Code, Kind, Options};
 
 fn with_key(mut unit: Unit, change: impl FnOnce(&mut IdempotencyKey)) -> Unit {
@@ -24,12 +26,12 @@ async fn a_repeat_gets_the_stored_result_before_any_other_refusal() {
         let (session, unit) = (&pipeline.node.session, pipeline.unit(&pipeline.lease().await));
         let id = session.commit_unit(unit.clone()).await.unwrap().id;
         let duplicate = Ok(UnitOutcome { id, duplicate: Some(RESULT), writes: Vec::new() });
-        for writes in [
-            // The lease has ended and the offset has changed.
-            unit.writes,
-            vec![send("missing", b"x")],
-            vec![send(&pipeline.output, b"valid")],
-        ] {
+        // The lease has ended and the offset has changed.
+        let mut retries = vec![unit.writes.clone(); 3];
+        // Neither payloads nor inputs make a unit other work.
+        retries[1].push(send(&pipeline.output, b"later"));
+        retries[2].retain(|it| matches!(it, UnitWrite::Send { .. } | UnitWrite::Produce { .. }));
+        for writes in retries {
             let repeat = Unit { writes, ..keyed(&pipeline.key) };
             let repeat = with_key(repeat, |key| key.result = "another result".into());
             assert_eq!(session.commit_unit(repeat.clone()).await, duplicate, "{layout:?}");
@@ -58,6 +60,36 @@ async fn a_repeat_with_another_fingerprint_is_an_error() {
         assert_eq!(session.commit_unit(with("first")).await.unwrap().duplicate, Some(RESULT));
         assert_eq!(pipeline.effects().await, ALL);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_unit_with_other_destinations_is_refused_instead_of_dropped() {
+    let node = node().await;
+    for queue in ["billing", "shipping"] {
+        node.create_queue(queue, &[]).await;
+    }
+    let publish = |queue: &str, body: &[u8]| {
+        let messages = vec![publication(queue, std::str::from_utf8(body).unwrap())];
+        UnitWrite::Publish { exchange: String::new(), messages }
+    };
+    let writers: [fn(&str, &[u8]) -> UnitWrite; 2] = [send, publish];
+    for (write, (name, fingerprint)) in writers.into_iter().zip([("a", ""), ("b", "order")]) {
+        let commit = async |writes| {
+            let unit = Unit { writes, ..keyed(name) };
+            let unit = with_key(unit, |key| key.fingerprint = fingerprint.into());
+            node.session.commit_unit(unit).await.map(|outcome| outcome.duplicate)
+        };
+        assert_eq!(commit(vec![write("billing", b"first")]).await, Ok(None));
+        assert_eq!(commit(vec![write("billing", b"retry")]).await, Ok(Some(RESULT)));
+        let shipping = write("shipping", b"other");
+        for writes in [vec![shipping.clone()], vec![write("billing", b"first"), shipping]] {
+            let error = commit(writes).await.unwrap_err();
+            assert_eq!((error.kind, error.code), (Kind::Conflict, Code::FINGERPRINT_MISMATCH));
+            assert!(error.detail.contains("other destinations"), "{error}");
+        }
+    }
+    assert_eq!(bodies(&node, "billing").await, ["first", "first"]);
+    assert!(bodies(&node, "shipping").await.is_empty());
 }
 
 #[tokio::test(start_paused = true)]

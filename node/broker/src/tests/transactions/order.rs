@@ -32,7 +32,7 @@ async fn stage(pipeline: &Pipeline, coordinator: ShardId, value: &[u8; 1]) -> Tr
     let begin = Step::Begin { id, deadline_ms, participants, key: None, open_max: 10 };
     pipeline.apply(coordinator, vec![begin], Vec::new()).await;
     let append = Append { partition: location.partition, payload: 0, header, leader_term: None };
-    let writes = vec![Write::Produce { append, wall_ms: None }];
+    let writes = vec![Write::Produce { append, wall_ms: None, deduplication: None }];
     let stage = Step::Stage { id, deadline_ms, piece: Some(0), writes, staged_bytes_max: None };
     pipeline.apply(location.shard, vec![stage], vec![payload]).await;
     id

@@ -1,5 +1,6 @@
 //! Transactions give a client no more access than its plain requests, and reveal no hidden names.
 
+use kontiki_access::LoginKind::Token;
 use kontiki_access::{Credentials, NewUser, Quota, UserChange};
 use kontiki_records::Header;
 
@@ -12,6 +13,7 @@ use crate::exchanges::{ExchangeKind, Publication};
 use crate::produce::Record;
 use crate::queues::NewMessage;
 use crate::tests::exchanges::{bind, bodies, exchange, publication};
+use crate::tests::logins::authenticator;
 use crate::tests::node::{node, record};
 use crate::tests::routes::{ann, rule};
 use crate::transactions::Decision::{Abort, Commit};
@@ -164,6 +166,25 @@ async fn a_stored_result_is_shown_only_to_readers_and_writers_of_its_key() {
         denial(ann.commit_unit(keyed(name)).await);
     }
     assert_eq!(ann.commit_unit(keyed("written")).await.unwrap().duplicate, Some(RESULT));
+}
+
+#[tokio::test(start_paused = true)]
+async fn users_share_a_key_only_with_a_fingerprint() {
+    let node = node().await;
+    node.session.add_rule(rule("allow write transaction *")).await.unwrap();
+    let (ann, auth) = (ann(&node, &[]).await, authenticator(&node));
+    let roles = vec!["writer".to_owned()];
+    let bob = auth.client_of("bob", Token { roles }).unwrap();
+    let bob = node.broker.session(Listener::unnamed(Protocol::Grpc), bob);
+    ann.commit_unit(keyed("own")).await.unwrap();
+    let error = bob.commit_unit(keyed("own")).await.unwrap_err();
+    assert!(error.code == Code::FINGERPRINT_MISMATCH && error.detail.contains("another user"));
+    assert_eq!(ann.commit_unit(keyed("own")).await.unwrap().duplicate, Some(RESULT));
+
+    let mut shared = keyed("shared");
+    shared.key.as_mut().unwrap().fingerprint = "request".into();
+    ann.commit_unit(shared.clone()).await.unwrap();
+    assert_eq!(bob.commit_unit(shared).await.unwrap().duplicate, Some(RESULT));
 }
 
 #[tokio::test(start_paused = true)]

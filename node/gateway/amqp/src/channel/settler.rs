@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use kontiki_broker::Code;
 use kontiki_broker::batching::{batch, batched};
 use kontiki_broker::queues::{Action, MESSAGES_MAX, Settle};
-use kontiki_broker::{Code, Kind};
 use tokio::time::{Instant, sleep};
 
 use crate::context::ConnectionContext;
@@ -32,13 +32,13 @@ pub(super) fn requeue(failed: bool) -> Action {
     Action::Release { delay_ms: Some(0), failed }
 }
 
-/// Sends settlements, retrying transient errors. Returns false if it gave up.
-pub(super) async fn settle(
+/// Sends settlements, retrying transient errors.
+async fn settle(
     conn: &ConnectionContext,
     queue: &str,
     settlements: &[Settle],
     deferred_until: Option<Instant>,
-) -> bool {
+) {
     let deadline = Instant::now() + Duration::from_millis(conn.options.lease_ms.into());
     let all_requeues = settlements.iter().all(|settlement| is_requeue(&settlement));
     loop {
@@ -47,11 +47,11 @@ pub(super) async fn settle(
             true => host.session().release_held(queue, settlements.to_vec()).await,
             false => host.session().settle_by(queue, settlements.to_vec(), deferred_until).await,
         };
-        let Err(error) = settled else { return true };
+        let Err(error) = settled else { return };
         if !error.is_retryable() || error.code == Code::STOPPING || Instant::now() >= deadline {
             tracing::debug!(%error, "settlement failed; messages will be redelivered when their \
                                      leases expire");
-            return error.kind == Kind::NotFound;
+            return;
         }
         sleep(RETRY_BACKOFF).await;
     }
@@ -92,11 +92,9 @@ pub(super) struct Settler {
     buffered_at: Instant,
     /// The queues whose leaders may be keeping settlements of this channel.
     deferring: BTreeSet<Arc<str>>,
-    calls: FuturesUnordered<BoxFuture<'static, (Vec<Settle>, bool)>>,
+    calls: FuturesUnordered<BoxFuture<'static, Vec<Settle>>>,
     in_flight: usize,
     requeues: PendingRequeues,
-    /// Whether sending a settlement has failed permanently since this flag was last reset.
-    pub(super) has_failed: bool,
 }
 
 impl Settler {
@@ -112,7 +110,6 @@ impl Settler {
             calls,
             in_flight: 0,
             requeues: PendingRequeues::default(),
-            has_failed: false,
         }
     }
 
@@ -197,8 +194,8 @@ impl Settler {
                 let chunk: Vec<Settle> = all.by_ref().take(MESSAGES_MAX).collect();
                 let (conn, queue) = (Arc::clone(&self.conn), Arc::clone(&queue));
                 self.calls.push(Box::pin(async move {
-                    let succeeded = settle(&conn, &queue, &chunk, until).await;
-                    (chunk, succeeded)
+                    settle(&conn, &queue, &chunk, until).await;
+                    chunk
                 }));
             }
         }
@@ -207,12 +204,11 @@ impl Settler {
     /// Waits for one in-flight request to complete. Cancel safe.
     pub(super) async fn complete_next(&mut self) {
         // New requests are submitted by their first poll, so those for one shard share an entry.
-        let Some((chunk, succeeded)) = batched(self.calls.next()).await else {
+        let Some(chunk) = batched(self.calls.next()).await else {
             return std::future::pending().await;
         };
         self.in_flight -= chunk.len();
         self.requeues.count -= chunk.iter().filter(is_requeue).count();
-        self.has_failed |= !succeeded;
         if self.calls.is_empty() {
             self.deferring.clear();
         }

@@ -2,10 +2,6 @@
 //! transaction they take effect immediately.
 //!
 //! A commit is one atomic unit of work. Its returns and direct replies follow, then `commit-ok`.
-//!
-//! If no unit is possible (see [`UnitResult::Unsuitable`]), the commit stores the publishes first,
-//! then the acknowledgements. That is not atomic: a failure in between can duplicate a message, but
-//! never loses one.
 
 use std::sync::Arc;
 
@@ -15,7 +11,7 @@ use futures_util::future::BoxFuture;
 use super::methods::{MethodResult, unexpected_method};
 use super::publish_batch::PendingPublish;
 use super::unacked::ClientAck;
-use super::unit::{self, UnitAttempt, UnitResult};
+use super::unit::{self, UnitAttempt};
 use super::{Channel, precondition_failed};
 use crate::command::{Content, Cost};
 use crate::topology::AmqpError;
@@ -32,10 +28,6 @@ enum Phase {
     Submitted(BoxFuture<'static, UnitAttempt>),
     /// The unit is committed, and its returns and direct replies are being sent.
     Committed,
-    /// The first step of a commit without a unit.
-    Storing,
-    /// The second step of a commit without a unit.
-    Settling,
 }
 
 /// The publishes of an AMQP transaction, buffered until `tx.commit`. The transaction's
@@ -131,36 +123,21 @@ impl Channel {
 
     /// Continues a commit whose unit of work has a result.
     pub(super) fn finish_unit(&mut self, attempt: UnitAttempt) -> Result<(), Fault> {
-        match attempt.result.map_err(Fault::of(COMMIT))? {
-            UnitResult::Committed => {
-                self.unacked.forget_staged_leases();
-                self.set_phase(Phase::Committed);
-            }
-            UnitResult::Unsuitable => self.set_phase(Phase::Storing),
-        }
-        (self.publishing.has_failed, self.unacked.settler.has_failed) = (false, false);
-        // The pipeline stores only the messages that the unit has not, and sends the returns.
+        attempt.result.map_err(Fault::of(COMMIT))?;
+        self.unacked.forget_staged_leases();
+        self.set_phase(Phase::Committed);
+        self.publishing.has_failed = false;
+        // The pipeline sends the returns and the direct replies.
         self.publishing.add(attempt.entries);
         Ok(())
     }
 
     /// Advances a running commit as far as possible without waiting.
     pub(super) fn continue_commit(&mut self) -> Result<(), Fault> {
-        loop {
-            match self.phase() {
-                Some(Phase::Committed) if self.publishing.len() == 0 => self.confirm_unit()?,
-                Some(Phase::Storing) if self.is_idle() => {
-                    self.check_step()?;
-                    self.unacked.commit(|consumer| self.consumers.settled(consumer));
-                    self.set_phase(Phase::Settling);
-                }
-                Some(Phase::Settling) if self.is_idle() => {
-                    self.check_step()?;
-                    self.confirm_commit();
-                }
-                Some(_) | None => return Ok(()),
-            }
+        if matches!(self.phase(), Some(Phase::Committed)) && self.publishing.len() == 0 {
+            self.confirm_unit()?;
         }
+        Ok(())
     }
 
     /// Completes the unit of work of a closing channel. An abandoned unit would keep its leases
@@ -177,29 +154,16 @@ impl Channel {
         Ok(())
     }
 
-    /// Checks that one step of a commit without a unit has succeeded.
-    fn check_step(&self) -> Result<(), Fault> {
-        if self.publishing.has_failed || self.unacked.settler.has_failed {
-            return Err(Fault::of(COMMIT)(precondition_failed("partial tx completion")));
-        }
-        Ok(())
-    }
-
     /// Restores the prefetch credit of a committed unit's deliveries, and confirms the commit.
     fn confirm_unit(&mut self) -> Result<(), Fault> {
         self.unacked.commit(|consumer| self.consumers.settled(consumer));
+        self.set_phase(Phase::Open);
         if self.publishing.has_failed {
-            self.set_phase(Phase::Open);
             // Close the connection, because a channel error would mean that nothing was committed.
             let text = "transaction was committed, but a direct reply could not be delivered";
             return Err(Fault::of(COMMIT)(AmqpError::new(AmqpError::INTERNAL_ERROR, text)));
         }
-        self.confirm_commit();
-        Ok(())
-    }
-
-    fn confirm_commit(&mut self) {
-        self.set_phase(Phase::Open);
         self.send(&method!(Tx, tx::CommitOk {}));
+        Ok(())
     }
 }

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_broker::exchanges::Publication;
-use kontiki_broker::queues::MESSAGES_MAX;
+use kontiki_broker::queues::{Action, MESSAGES_MAX, Settle};
 use kontiki_broker::transactions::unit::{Unit, UnitWrite, WriteOutcome};
 use kontiki_broker::validation::without_index;
-use kontiki_broker::{Backoff, Code, Error, FeatureLevel, Kind};
+use kontiki_broker::{Backoff, Code, Error, Kind};
 use tokio::time::{Instant, sleep};
 
 use super::precondition_failed;
@@ -24,21 +24,11 @@ const RETRIES_MAX: u32 = 8;
 /// All retries together wait for about 13 seconds.
 const BACKOFF: Backoff = Backoff::from_millis(BACKOFF_MS_MIN as u64, 3_200);
 
-/// The result of a unit of work that does not close the channel.
-pub(super) enum UnitResult {
-    /// The unit is committed.
-    Committed,
-    /// Nothing has happened, and the channel must commit without a unit: the feature level is too
-    /// low, or the transaction is empty, exceeds a unit's limits, or only settles deliveries of
-    /// which one has lost its lease.
-    Unsuitable,
-}
-
 /// A transaction's publishes, and the result of its unit of work.
 pub(super) struct UnitAttempt {
     /// The publishes. Those of a committed unit have their outcomes.
     pub(super) entries: Vec<PendingPublish>,
-    pub(super) result: Result<UnitResult, AmqpError>,
+    pub(super) result: Result<(), AmqpError>,
 }
 
 /// Commits a transaction, with retries.
@@ -59,10 +49,7 @@ async fn submit(
     mut entries: Vec<&mut PendingPublish>,
     mut settlements: Settlements,
     has_publishes: bool,
-) -> Result<UnitResult, AmqpError> {
-    if !conn.host().session().has_feature_level(FeatureLevel::TRANSACTIONS) {
-        return Ok(UnitResult::Unsuitable);
-    }
+) -> Result<(), AmqpError> {
     let (started_at, mut blocked, mut retries) = (Instant::now(), None, 0);
     let mut delay = Duration::ZERO;
     loop {
@@ -71,26 +58,24 @@ async fn submit(
         settlements.retain(|(id, name), _| !is_deleted(&host, *id, name));
         let writes = writes(&host, &mut entries, &settlements);
         if writes.is_empty() {
-            return Ok(UnitResult::Unsuitable);
+            return Ok(());
         }
-        let unit = Unit { writes, ..Unit::default() };
+        let unit = Unit { writes, is_buffered: true, ..Unit::default() };
         let error = match Box::pin(host.session().commit_unit(unit)).await {
             Ok(outcome) => {
                 record_outcomes(&mut entries, &outcome.writes);
-                return Ok(UnitResult::Committed);
+                return Ok(());
             }
             Err(error) => error,
         };
-        if error.code == Code::UNIT_TOO_LARGE {
-            tracing::warn!(%error, "AMQP transaction is too large to be committed atomically");
-            return Ok(UnitResult::Unsuitable);
-        }
         // The message is redelivered in any case, and there is no publish that this would repeat.
-        if error.code == Code::TRANSACTION_LEASE_ENDED && !has_publishes {
-            return Ok(UnitResult::Unsuitable);
-        }
-        if !is_temporary(&error) || retries == RETRIES_MAX || conn.ended_by.get().is_some() {
+        let ignores_lease = error.code == Code::TRANSACTION_LEASE_ENDED && !has_publishes;
+        let is_retried = ignores_lease || is_temporary(&error);
+        if !is_retried || retries == RETRIES_MAX || conn.ended_by.get().is_some() {
             return Err(closing_error(error));
+        }
+        if ignores_lease {
+            remove_ended(conn, &mut settlements).await;
         }
         delay = BACKOFF.after(delay);
         let backoff = delay.max(Duration::from_millis(error.retry_after_ms.into()));
@@ -99,6 +84,24 @@ async fn submit(
         }
         retries += 1;
         sleep(backoff).await;
+    }
+}
+
+/// Removes the settlements whose leases have ended, which extending the leases reveals.
+async fn remove_ended(conn: &ConnectionContext, settlements: &mut Settlements) {
+    let (host, action) = (conn.host(), Action::Extend { lease_ms: conn.options.lease_ms.into() });
+    for ((_, queue), all) in settlements {
+        let mut current = Vec::with_capacity(all.len());
+        for chunk in all.chunks(MESSAGES_MAX) {
+            let extensions = chunk.iter().map(|one| Settle { action, ..one.clone() }).collect();
+            // After an error, the next attempt of the unit finds the ended lease again.
+            let results = Box::pin(host.session().settle(queue, extensions)).await;
+            let results = results.unwrap_or_default();
+            let has_ended = |at: usize| matches!(results.get(at), Some(Err(it)) if it.code == Code::LEASE_ENDED);
+            let kept = chunk.iter().enumerate().filter(|(at, _)| !has_ended(*at));
+            current.extend(kept.map(|(_, one)| one.clone()));
+        }
+        *all = current;
     }
 }
 

@@ -1,11 +1,11 @@
-//! Tests that `tx.commit` is atomic, and of the cases in which it uses no unit of work.
+//! Tests that `tx.commit` is atomic.
 
 use std::time::Duration;
 
 use amq_protocol::protocol::{AMQPClass, BasicProperties};
 use amq_protocol::types::AMQPValue;
+use kontiki_broker::access;
 use kontiki_broker::transactions::unit::UNIT_BYTES_MAX;
-use kontiki_broker::{FeatureLevel, access};
 use tokio::time::sleep;
 
 use super::client::{Client, recv, send, table, text};
@@ -76,21 +76,6 @@ async fn a_commit_to_a_full_queue_stores_and_acknowledges_nothing() {
     assert_eq!(count(&node, "out").await, 0);
     client.consume("q", &[]).await;
     client.expect(&["input*"]).await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn below_the_feature_level_a_commit_works_but_is_not_atomic() {
-    let node = TestNode::at_level(FeatureLevel(FeatureLevel::TRANSACTIONS.0 - 1)).await;
-    let mut client = acknowledging(&node).await;
-    client.declare_full().await;
-    client.publish("out", &["a"]).await;
-    client.commit().await;
-    assert_eq!((count(&node, "q").await, count(&node, "out").await), (0, 1));
-    client.publish("out", &["b"]).await;
-    client.publish("full", &["c"]).await;
-    send!(client, Tx, tx::Commit);
-    client.expect_channel_close(406, "partial tx completion").await;
-    assert_eq!(count(&node, "out").await, 2);
 }
 
 #[tokio::test(start_paused = true)]
@@ -262,22 +247,71 @@ async fn a_commit_finishes_although_the_client_disconnects() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_transaction_whose_copies_exceed_a_unit_is_still_accepted() {
+async fn a_transaction_whose_copies_exceed_a_native_unit_is_atomic() {
+    let node = TestNode::start().await;
+    let mut client = acknowledging(&node).await;
+    let queues: Vec<_> = (0..=UNIT_BYTES_MAX >> 20).map(|number| format!("q{number}")).collect();
+    for queue in &queues {
+        client.declare(queue, &[]).await;
+    }
+    client.declare("s", &[("x-queue-type", text("stream"))]).await;
+    client.declare_full().await;
+    let body = "x".repeat(1 << 20);
+    for (last, stored) in [("full", 0), ("s", 1)] {
+        let keys: Vec<_> = queues.iter().map(|queue| text(queue)).collect();
+        let headers = table(&[("CC", AMQPValue::FieldArray(keys.into()))]);
+        client.publish_with(last, BasicProperties::default().with_headers(headers), &body).await;
+        if stored == 0 {
+            send!(client, Tx, tx::Commit);
+            client.expect_channel_close(406, "rolled back").await;
+            client.select().await;
+            client.get_and_ack("q").await;
+        } else {
+            client.commit().await;
+        }
+        for queue in &queues {
+            assert_eq!(count(&node, queue).await, stored);
+        }
+        assert_eq!(count(&node, "q").await, 1 - stored);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_transaction_beyond_the_staging_limit_stores_nothing() {
     let node = TestNode::start().await;
     let mut client = node.connect().await;
-    let queues: Vec<_> = (0..=UNIT_BYTES_MAX >> 20).map(|number| format!("q{number}")).collect();
+    let queues: Vec<_> = (0..128).map(|number| format!("q{number}")).collect();
     for queue in &queues {
         client.declare(queue, &[]).await;
     }
     let keys: Vec<_> = queues.iter().map(|queue| text(queue)).collect();
     let headers = table(&[("CC", AMQPValue::FieldArray(keys.into()))]);
+    let properties = BasicProperties::default().with_headers(headers);
     client.select().await;
-    let body = "x".repeat(1 << 20);
-    client.publish_with("q", BasicProperties::default().with_headers(headers), &body).await;
-    client.commit().await;
-    for queue in &queues {
-        assert_eq!(count(&node, queue).await, 1);
+    for _ in 0..8 {
+        client.publish_with("q", properties.clone(), &"x".repeat(1 << 20)).await;
     }
+    send!(client, Tx, tx::Commit);
+    client.expect_channel_close(406, "staged_bytes_max").await;
+    assert_eq!((count(&node, "q").await, count(&node, "q0").await), (0, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_other_acknowledgements_are_committed_without_an_ended_lease() {
+    let node = TestNode::start().await;
+    let mut client = node.connect().await;
+    client.declare("other", &[]).await;
+    for queue in ["q", "other"] {
+        client.publish(queue, &["input"]).await;
+    }
+    client.select().await;
+    for queue in ["q", "other"] {
+        client.get_and_ack(queue).await;
+    }
+    alter(&node, "q", "purge_scope", "all").await;
+    node.session().purge_queue("q").await.unwrap();
+    client.commit().await;
+    assert_eq!(count(&node, "other").await, 0);
 }
 
 #[tokio::test(start_paused = true)]

@@ -108,8 +108,10 @@ fn unit_from_wire(
         fingerprint: key.fingerprint,
         result: key.result,
         retention: duration(key.retention_ms),
+        user: None,
     });
-    Ok((Unit { writes, key, timeout: duration(unit.timeout_ms.into()) }, by_key))
+    let timeout = duration(unit.timeout_ms.into());
+    Ok((Unit { writes, key, timeout, is_buffered: false }, by_key))
 }
 
 /// Converts a write. `records_by_key` become one write per partition, and return their results.

@@ -463,7 +463,10 @@ impl Queues {
                 continue;
             }
             let bytes = bytes_of(message);
-            let alone = settings.as_deref().is_some_and(|queue| needs_own_call(message, queue));
+            let alone = match &settings {
+                Some(queue) => needs_own_call(message, queue),
+                None => !message.deduplication_id.is_empty(),
+            };
             let joins = std::mem::replace(&mut is_open, !alone) && !alone;
             match batches.last_mut() {
                 Some((sum, batch)) if joins && *sum + bytes <= bytes_max => {
@@ -480,9 +483,7 @@ impl Queues {
             let options = SendOptions { deadline, share: Some(Arc::clone(share)), position };
             let sent = match &settings {
                 Some(settings) => self.enqueue(location, settings, messages, options).left_future(),
-                None => self
-                    .append_records(location, self.stream_records(messages), options)
-                    .right_future(),
+                None => self.append_messages(location, messages, options).right_future(),
             };
             (batch, sent)
         });

@@ -7,12 +7,15 @@ use kontiki_shards::batch::Record;
 use kontiki_shards::headers::properties::{add_plain_copies, plain_copies};
 use kontiki_shards::{Error, PartitionLocation};
 use kontiki_state::catalog::FeatureLevel;
+use kontiki_state::partition::BatchAppendReply;
+use kontiki_state::queue::{Attributes, QueueSettings};
 use kontiki_storage::id::{Offset, PartitionId};
 
 use crate::messages::message::{NewMessage, SendOutcome};
 use crate::messages::receipt::Ids;
 use crate::state::Queues;
 use crate::writing::calls::SendOptions;
+use crate::writing::send;
 
 impl Queues {
     /// Converts messages to the records of a stream, which have no delivery options.
@@ -38,12 +41,37 @@ impl Queues {
         self.node.supports(FeatureLevel::PLAIN_PROPERTIES)
     }
 
+    /// Returns the digest by which a topic detects duplicates of a message, if it has an id.
+    #[must_use]
+    pub fn stream_deduplication(&self, message: &NewMessage) -> Option<[u8; 16]> {
+        let applies = !message.deduplication_id.is_empty()
+            && self.node.supports(FeatureLevel::TOPIC_DEDUPLICATION);
+        applies.then(|| send::deduplication(message, &QueueSettings::default())).flatten()
+    }
+
+    /// Appends published messages like [`append_records`](Self::append_records). A message with a
+    /// deduplication id must be alone, because a topic cannot drop a part of a call's batch.
+    pub(crate) fn append_messages(
+        self: &Arc<Self>,
+        location: PartitionLocation,
+        messages: Vec<NewMessage>,
+        options: SendOptions,
+    ) -> impl Future<Output = Result<Vec<SendOutcome>, Error>> + Send + use<> {
+        let ids = (0..).zip(&messages).filter_map(|(number, message)| {
+            let deduplication = Some(self.stream_deduplication(message)?);
+            Some(Attributes { number, deduplication, ..Attributes::default() })
+        });
+        let attributes = ids.collect();
+        self.append_records(location, self.stream_records(messages), attributes, options)
+    }
+
     /// Appends records to a partition as one batch. Their position relative to other appends is
     /// fixed before the returned future is polled.
     pub(crate) fn append_records(
         self: &Arc<Self>,
         location: PartitionLocation,
         mut records: Vec<Record>,
+        attributes: Vec<Attributes>,
         options: SendOptions,
     ) -> impl Future<Output = Result<Vec<SendOutcome>, Error>> + Send + use<> {
         if self.stores_plain_copies() {
@@ -57,14 +85,18 @@ impl Queues {
             BatchBuilder::record_bytes_max(key.as_deref(), value.as_deref(), headers)
         };
         let bytes = records.iter().map(size).sum();
-        self.submit_send(location, Ok((records, Vec::new(), None)), bytes, true, options)
+        self.submit_send(location, Ok((records, attributes, None)), bytes, true, options)
     }
 }
 
-/// Returns the results of `count` messages that were appended to a stream at offset `base`.
+/// Returns the results of the `count` messages of a batch that was appended to a stream.
 #[must_use]
-pub fn stream_outcomes(partition: PartitionId, base: Offset, count: u64) -> Vec<SendOutcome> {
-    let ids = Ids::without_eras(partition);
-    let id = |number| ids.message_id(Offset(base.0 + number));
-    (0..count).map(|number| SendOutcome { message_id: id(number), duplicate: false }).collect()
+pub fn stream_outcomes(
+    partition: PartitionId,
+    appended: &BatchAppendReply,
+    count: u64,
+) -> Vec<SendOutcome> {
+    let (ids, duplicate) = (Ids::without_eras(partition), appended.duplicate);
+    let id = |number| ids.message_id(Offset(appended.base_offset.0 + number));
+    (0..count).map(|number| SendOutcome { message_id: id(number), duplicate }).collect()
 }

@@ -71,10 +71,10 @@ pub struct RateDemand {
 
 impl RateDemand {
     /// Returns `None` if the queue has no rate limit.
-    pub(crate) fn of(
+    pub(crate) fn of<'a>(
         queue: PartitionId,
         settings: &QueueSettings,
-        messages: &[NewMessage],
+        messages: impl IntoIterator<Item = &'a NewMessage>,
     ) -> Option<Self> {
         let max = settings.send_rate_max as usize;
         if max == 0 {

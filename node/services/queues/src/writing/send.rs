@@ -190,14 +190,6 @@ impl Queues {
         calls: &[SendCall],
     ) -> Result<(Write, Bytes), Error> {
         let records = calls.iter().flat_map(|call| &call.records);
-        if calls[0].is_stream {
-            let settings = self.node.catalog.settings_of(location.topic);
-            let (header, payload) =
-                batch::build_for_topic(records, &self.node.options.produce, &settings)?;
-            let append =
-                Append { partition: location.partition, payload: 0, header, leader_term: None };
-            return Ok((Write::Append { append, wall_ms: self.node.append_wall_ms() }, payload));
-        }
         let (mut attributes, mut aliases) = (Vec::new(), None);
         let mut count: u32 = 0;
         for call in calls {
@@ -205,6 +197,16 @@ impl Queues {
             attributes.extend(call.attributes.iter().map(moved));
             aliases::append(&mut aliases, call.aliases.as_deref(), count);
             count += call.count();
+        }
+        if calls[0].is_stream {
+            let settings = self.node.catalog.settings_of(location.topic);
+            let (header, payload) =
+                batch::build_for_topic(records, &self.node.options.produce, &settings)?;
+            let append =
+                Append { partition: location.partition, payload: 0, header, leader_term: None };
+            let wall_ms = self.node.append_wall_ms();
+            let attributes = (!attributes.is_empty()).then_some(attributes);
+            return Ok((Write::Append { append, wall_ms, attributes }, payload));
         }
         let (enqueue, payload) = self.enqueue_command(location, records, attributes, aliases)?;
         Ok((Write::Enqueue(enqueue), payload))
@@ -465,7 +467,7 @@ fn attributes_of(
 }
 
 /// Returns the digest by which a queue detects duplicates of a message.
-fn deduplication(message: &NewMessage, settings: &QueueSettings) -> Option<[u8; 16]> {
+pub(crate) fn deduplication(message: &NewMessage, settings: &QueueSettings) -> Option<[u8; 16]> {
     let of_header = settings.deduplication_header.as_ref().and_then(|name| {
         message.headers.iter().rfind(|header| header.name == name.as_bytes())?.value.as_deref()
     });

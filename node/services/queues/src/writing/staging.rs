@@ -45,7 +45,10 @@ impl Destination {
     /// Returns the demand of all messages that a unit of work has for this destination; `None` if
     /// it has no `send_rate_max`.
     #[must_use]
-    pub fn rate_demand(&self, messages: &[NewMessage]) -> Option<RateDemand> {
+    pub fn rate_demand<'a>(
+        &self,
+        messages: impl IntoIterator<Item = &'a NewMessage>,
+    ) -> Option<RateDemand> {
         RateDemand::of(self.location.partition, self.settings.as_deref()?, messages)
     }
 }

@@ -318,7 +318,7 @@ impl Copier {
         let advance = AdvancePosition { key, expected: self.stored, offset, skipped };
         writes.push(UnitWrite::Position { shard: self.source.location.shard, advance });
         let longest = Duration::from_millis(self.service.node.options.transactions.timeout_ms_max);
-        let unit = Unit { writes, key: None, timeout: Some(timeout.min(longest)) };
+        let unit = Unit { writes, timeout: Some(timeout.min(longest)), ..Unit::default() };
         self.service.transactions.commit_unit(unit).await?;
         (self.stored, self.next) = (Some(offset), self.next.max(offset));
         let readers = self.service.statuses.readers(key.partition);

@@ -64,7 +64,7 @@ impl Feeds {
             AdvancePosition { key, expected: Some(offset), offset: offset + 1, skipped: None };
         let writes = vec![UnitWrite::Position { shard: location.shard, advance }];
         let longest = Duration::from_millis(self.node.options.transactions.timeout_ms_max);
-        let unit = Unit { writes, key: None, timeout: Some(UNIT_TIMEOUT.min(longest)) };
+        let unit = Unit { writes, timeout: Some(UNIT_TIMEOUT.min(longest)), ..Unit::default() };
         match self.transactions.commit_unit(unit).await {
             Ok(_) => {
                 self.node.discards.count(Reason::FeedSkipped, 1);

@@ -19,18 +19,25 @@ fn send(shard: u32, queue: u64, payload: Vec<u8>) -> PlannedWrite {
         sizes,
         aliases: None,
     });
-    PlannedWrite { source: 0, shard: ShardId(shard), write, payload: Some(payload.into()) }
+    PlannedWrite {
+        source: 0,
+        shard: ShardId(shard),
+        content: Content::Encoded(write, Some(payload.into())),
+    }
 }
 
 fn settle(shard: u32, queue: u64) -> PlannedWrite {
     let (queue, settlements, reasons) = (PartitionId(queue), Vec::new(), Vec::new());
     let write = Write::Settle(StageSettle { queue, settlements, reasons });
-    PlannedWrite { source: 0, shard: ShardId(shard), write, payload: None }
+    PlannedWrite { source: 0, shard: ShardId(shard), content: Content::Encoded(write, None) }
 }
 
 fn key(shard: u32) -> (ShardId, KeyClaim) {
     let (name, fingerprint, result) = ("k".to_owned(), Vec::new(), Vec::new());
-    (ShardId(shard), KeyClaim { name, fingerprint, result, retention_ms: 1, keys_max: 1 })
+    (
+        ShardId(shard),
+        KeyClaim { name, fingerprint, result, retention_ms: 1, keys_max: 1, scope: None },
+    )
 }
 
 /// Returns each part's shard, and whether it has outputs and inputs.
@@ -40,7 +47,7 @@ fn participants(parts: &[Part]) -> Vec<(u32, bool, bool)> {
 }
 
 fn lengths(part: &Part) -> Vec<usize> {
-    part.pieces.iter().map(|piece| piece.writes.len()).collect()
+    part.pieces.iter().map(|piece| piece.contents.len()).collect()
 }
 
 #[test]
@@ -70,9 +77,14 @@ fn each_write_refers_to_its_own_payload_within_its_piece() {
     assert_eq!(lengths(&parts[0]), [3, 2, 1]);
     let mut found = Vec::new();
     for piece in &parts[0].pieces {
-        for write in &piece.writes {
+        let encoded = piece.contents.iter().map(|content| {
+            let Content::Encoded(write, payload) = content else { panic!("{content:?}") };
+            (write.clone(), payload.clone())
+        });
+        let (writes, payloads) = number_payloads(encoded.collect());
+        for write in writes {
             if let Write::Send(enqueue) = write {
-                found.push((enqueue.queue.0, piece.payloads[usize::from(enqueue.payload)][0]));
+                found.push((enqueue.queue.0, payloads[usize::from(enqueue.payload)][0]));
             }
         }
     }

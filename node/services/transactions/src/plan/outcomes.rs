@@ -33,7 +33,7 @@ impl Plan {
                             service.queues.finish_enqueue(*location, count, *bytes, &reply)
                         }
                         WriteResult::Appended(reply) => {
-                            stream_outcomes(location.partition, reply.base_offset, count.into())
+                            stream_outcomes(location.partition, &reply, count.into())
                         }
                         WriteResult::Dropped => Vec::new(),
                     });

@@ -2,6 +2,8 @@
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
+use std::sync::Arc;
 
 use kontiki_events::UnitAppend;
 use kontiki_events::request::Append;
@@ -24,7 +26,7 @@ use super::batches::{PendingMessages, append};
 use super::rates::Rates;
 use super::size::UnitSize;
 use super::subject::Subject;
-use super::{Origin, Plan, PlannedWrite, Summary};
+use super::{Content, Origin, Plan, PlannedWrite, Summary};
 use crate::Transactions;
 use crate::unit::{UnitWrite, WriteOutcome};
 
@@ -99,8 +101,8 @@ impl<'a> Planner<'a> {
             UnitWrite::Position { shard, advance } => {
                 self.count(1, INPUT_BYTES).map_err(about)?;
                 let shard = self.service.node.shard_of(advance.key.partition, shard);
-                let write = Write::Position(advance);
-                (PlannedWrite { source, shard, write, payload: None }, Summary::Offsets)
+                let content = Content::Encoded(Write::Position(advance), None);
+                (PlannedWrite { source, shard, content }, Summary::Offsets)
             }
             UnitWrite::Offsets { group, by, offsets } => {
                 Box::pin(self.offsets(source, group, by, offsets)).await.map_err(about)?
@@ -131,17 +133,19 @@ impl<'a> Planner<'a> {
             empty_outcomes: self.empty_outcomes,
             share: self.share,
             rates,
+            extra_time: self.size.extra_time(),
         })
     }
 
     /// Keeps queues from dropping the messages of a unit that advances a position. They are copies
     /// of distinct records, even if their bodies or headers are equal.
     fn exempt_from_deduplication(&mut self) {
-        if !self.planned.iter().any(|(planned, _)| matches!(planned.write, Write::Position(_))) {
+        let is_position = |it: &Content| matches!(it, Content::Encoded(Write::Position(_), _));
+        if !self.planned.iter().any(|(planned, _)| is_position(&planned.content)) {
             return;
         }
         for (planned, _) in &mut self.planned {
-            if let Write::Send(enqueue) = &mut planned.write {
+            if let Content::Encoded(Write::Send(enqueue), _) = &mut planned.content {
                 enqueue.attributes.iter_mut().for_each(|one| one.deduplication = None);
             }
         }
@@ -154,8 +158,10 @@ impl<'a> Planner<'a> {
     }
 
     fn encode(&mut self, pending: PendingMessages) -> Result<(), Error> {
-        let service = self.service;
-        pending.encode(service, |planned, subject, summary| self.push(planned, subject, summary))
+        let (service, defers) = (self.service, self.size.is_large());
+        pending.encode(service, defers, |planned, subject, summary| {
+            self.push(planned, subject, summary)
+        })
     }
 
     fn push(
@@ -197,7 +203,9 @@ impl<'a> Planner<'a> {
         }
         // A topic's compression setting can enlarge the batch.
         self.count(0, payload.len().saturating_sub(bytes))?;
-        let planned = append(&self.service.node, source, location, header, payload);
+        let write = append(&self.service.node, location, header, None);
+        let content = Content::Encoded(write, Some(payload));
+        let planned = PlannedWrite { source, shard: location.shard, content };
         Ok((location.topic, planned, Summary::Records { topic, header }))
     }
 
@@ -212,7 +220,7 @@ impl<'a> Planner<'a> {
         }
         let pending = self.pending_for(location.topic).ok_or_else(|| unknown_queue(queue))?;
         for (at, message) in messages.into_iter().enumerate() {
-            pending.push(Origin { write, message: at }, message)?;
+            pending.push(Origin { write, message: at }, Arc::new(message))?;
         }
         Ok(())
     }
@@ -234,13 +242,13 @@ impl<'a> Planner<'a> {
             let copies = routed.len().max(1);
             self.count(copies, bytes_of(&publication.message).saturating_mul(copies))?;
             let (mut is_routed, mut validated) = (false, Vec::new());
+            let message = Arc::new(take(&mut publication.message));
             for topic in routed {
                 let Some(pending) = self.pending_for(topic) else { continue };
-                pending.push(Origin { write, message: at }, publication.message.clone())?;
+                pending.push(Origin { write, message: at }, Arc::clone(&message))?;
                 validated.extend(pending.has_schema().then_some(topic));
                 is_routed = true;
             }
-            let message = &publication.message;
             self.validation.check(&validated, at, &message.body, &message.headers)?;
             if publication.mandatory && !is_routed {
                 return Err(about(publication.unroutable_error(exchange)));
@@ -281,7 +289,8 @@ impl<'a> Planner<'a> {
         }
         let summary = Summary::Settlements(settlements.iter().map(|it| it.action).collect());
         let write = Write::Settle(StageSettle { queue, settlements, reasons });
-        Ok((PlannedWrite { source, shard: location.shard, write, payload: None }, summary))
+        let content = Content::Encoded(write, None);
+        Ok((PlannedWrite { source, shard: location.shard, content }, summary))
     }
 
     async fn offsets(
@@ -302,11 +311,8 @@ impl<'a> Planner<'a> {
         let commits = validated.offsets.into_iter().collect::<Result<Vec<_>, Error>>()?;
         let offsets = commits.into_iter().zip(expected).collect();
         let stage = StageOffsets { group, version: validated.version, offsets, exclusive: true };
-        let write = Write::Offsets(stage);
-        Ok((
-            PlannedWrite { source, shard: validated.shard, write, payload: None },
-            Summary::Offsets,
-        ))
+        let content = Content::Encoded(Write::Offsets(stage), None);
+        Ok((PlannedWrite { source, shard: validated.shard, content }, Summary::Offsets))
     }
 }
 

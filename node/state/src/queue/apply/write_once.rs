@@ -1,5 +1,8 @@
 //! Applies a node's writes at most once, by storing the results of the commands that are in flight.
 
+use std::collections::BTreeMap;
+
+use kontiki_storage::id::Offset;
 use kontiki_storage::key::{Space, writer as keys};
 use kontiki_storage::{Error, Family};
 use minicbor::{Decode, Encode};
@@ -7,9 +10,9 @@ use minicbor::{Decode, Encode};
 use super::{enqueue, spill};
 use crate::apply::{ApplyError, Context, outcome};
 use crate::mutant::{self, Mutant};
-use crate::partition::{AppendSource, append};
+use crate::partition::{Append, AppendSource, append};
 use crate::queue::machine::Machine;
-use crate::queue::{EnqueueReply, Predecessor, Reply, Write, WriteOnce, WriteResult};
+use crate::queue::{Attributes, EnqueueReply, Predecessor, Reply, Write, WriteOnce, WriteResult};
 use crate::rejection::Rejection;
 use crate::{codec, partition};
 
@@ -124,11 +127,44 @@ fn write(
     match write {
         Write::Enqueue(batch) => enqueue::apply(machine, context, batch).map(Some),
         Write::Spill(batch) => spill::apply(machine, context, batch).map(|_| None),
-        Write::Append { append, wall_ms } => {
+        Write::Append { append, wall_ms, attributes } => {
             let source = wall_ms.map_or(AppendSource::Producer, AppendSource::ProducerAt);
-            let reply = append::apply(machine.partitions, context, append, source)?;
-            let partition::Reply::Appended(appended) = reply else { return Ok(None) };
-            Ok(Some(appended.into()))
+            append_new(machine, context, append, source, attributes.as_deref().unwrap_or_default())
         }
     }
+}
+
+/// Appends a batch to a topic, unless the ids of its records show that it is a repeat.
+fn append_new(
+    machine: &mut Machine<'_>,
+    mut context: Context<'_>,
+    batch: &Append,
+    source: AppendSource,
+    attributes: &[Attributes],
+) -> Result<Option<EnqueueReply>, ApplyError> {
+    let (mut new, mut duplicates) = (BTreeMap::<[u8; 16], u32>::new(), Vec::new());
+    for &Attributes { number, deduplication, .. } in attributes {
+        let Some(id) = deduplication else { continue };
+        match machine.queues.find_topic_id(&context, batch.partition, &id)? {
+            Some(original) => duplicates.push((number, original.0)),
+            None => new.extend([(id, number)]),
+        }
+    }
+    if !duplicates.is_empty() && duplicates.len() == batch.header.record_count as usize {
+        let append_time_ms = context.stamp.time_ms;
+        return Ok(Some(EnqueueReply { base_offset: Offset(0), append_time_ms, duplicates }));
+    }
+    let repeated = attributes.iter().filter(|one| one.deduplication.is_some()).count() - new.len();
+    if repeated > 0 {
+        let expected = "none or all of the batch: append its records separately";
+        return Err(Rejection::invalid("the number of duplicates", repeated, expected).into());
+    }
+    let reply = append::apply(machine.partitions, context.reborrow(), batch, source)?;
+    let partition::Reply::Appended(appended) = reply else { return Ok(None) };
+    if !new.is_empty() {
+        let offset = |number: u32| Offset(appended.base_offset.0 + u64::from(number));
+        let ids = new.into_iter().map(|(id, number)| (id, offset(number)));
+        machine.queues.store_topic_ids(context, batch.partition, ids)?;
+    }
+    Ok(Some(appended.into()))
 }

@@ -124,7 +124,7 @@ fn the_command_and_its_row_are_frozen() {
     let writes = vec![
         Write::Enqueue(batch.clone()),
         Write::Spill(batch),
-        Write::Append { append, wall_ms: Some(5) },
+        Write::Append { append, wall_ms: Some(5), attributes: None },
     ];
     let (node, process) = (NodeId(1), [2; 16]);
     let command =
@@ -138,4 +138,50 @@ fn the_command_and_its_row_are_frozen() {
     let lines = [("command", command), ("reply", reply), ("key", row_key), ("row", row)];
     let text = lines.map(|(name, bytes)| format!("{name} {}\n", hex(&bytes))).concat();
     compare("write_once", &text, include_str!("frozen/write_once.txt"));
+}
+
+#[test]
+fn a_topic_recognizes_an_id_for_five_minutes_and_keeps_two_periods_of_them() {
+    const TOPIC: PartitionId = PartitionId(8);
+    let mut fixture = Fixture::new(QueueSettings::default());
+    let create = partition::Command::CreatePartition {
+        partition: TOPIC,
+        topic: TopicId(8),
+        settings: Settings::default(),
+        settings_version: 1,
+        queue: None,
+        level: None,
+    };
+    fixture.shard.apply(create, &[]).unwrap();
+    let (mut sequence, start_ms) = (0, (fixture.now() / 300_000 + 1) * 300_000);
+    // Returns the duplicates, or `None` for a rejection, and the number of stored ids.
+    let mut append = |after_ms: i64, ids: &[u8]| {
+        fixture.shard.stamp.time_ms = start_ms + after_ms;
+        let with_id = |(number, id): (u32, &u8)| Attributes {
+            number,
+            deduplication: Some([*id; 16]),
+            ..Attributes::default()
+        };
+        let attributes = Some((0..).zip(ids).map(with_id).collect());
+        let header = header(u32::try_from(ids.len()).unwrap(), fixture.now());
+        let append = partition::Append { partition: TOPIC, payload: 0, header, leader_term: None };
+        let writes = vec![Write::Append { append, wall_ms: None, attributes }];
+        let (node, process, predecessor) = (NodeId(1), [1; 16], None);
+        sequence += 1;
+        let command = WriteOnce { partition: TOPIC, node, process, sequence, writes, predecessor };
+        let payloads = [PayloadRef::Inline(Bytes::from(vec![b'x'; 100]))];
+        let reply = fixture.apply(Command::WriteOnce(command), &payloads).unwrap();
+        let Reply::Written(mut results) = reply else { panic!("{reply:?}") };
+        fixture.shard.write();
+        let range = key::index::IndexKeys { space: fixture.shard.space, partition: TOPIC }.all();
+        let rows =
+            fixture.shard.rows.scan(Family::State, range, Order::Forward, ScanLimit::rows(9));
+        (results.remove(0).ok().flatten().map(|reply| reply.duplicates), rows.unwrap().len())
+    };
+    assert_eq!(append(100_000, &[1, 2]), (Some(vec![]), 2));
+    assert_eq!([append(100_001, &[3, 2]), append(100_002, &[3, 3])], [(None, 2), (None, 2)]);
+    assert_eq!(append(399_000, &[2, 1]), (Some(vec![(0, 1), (1, 0)]), 2));
+    assert_eq!(append(401_000, &[1]), (Some(vec![]), 3));
+    assert_eq!(append(402_000, &[1]), (Some(vec![(0, 2)]), 3));
+    assert_eq!(append(600_000, &[4]), (Some(vec![]), 2));
 }

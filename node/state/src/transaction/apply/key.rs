@@ -15,7 +15,7 @@ impl Machine<'_> {
         id: TransactionId,
         claim: &KeyClaim,
     ) -> Result<(), ApplyError> {
-        let KeyClaim { name, fingerprint, result, keys_max, .. } = claim;
+        let KeyClaim { name, fingerprint, result, keys_max, scope, .. } = claim;
         check_name("the idempotency key", name)?;
         let row_key = keys::idempotency(self.space, name);
         match self.get::<KeyRow>(&row_key)? {
@@ -39,7 +39,8 @@ impl Machine<'_> {
             }
         }
         let (fingerprint, result) = (fingerprint.clone(), result.clone());
-        let row = KeyRow { transaction: id, state: KeyState::Claimed, fingerprint, result };
+        let (state, scope) = (KeyState::Claimed, *scope);
+        let row = KeyRow { transaction: id, state, fingerprint, result, scope };
         self.put(row_key, &row);
         Ok(())
     }

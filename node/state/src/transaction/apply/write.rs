@@ -7,7 +7,7 @@ use kontiki_storage::payload::PayloadRef;
 use super::{Machine, decrease};
 use crate::apply::ApplyError;
 use crate::partition::moves::Stage;
-use crate::partition::{BatchHeader, transaction as partition};
+use crate::partition::{Append, BatchAppendReply, BatchHeader, transaction as partition};
 use crate::rejection::Rejection;
 use crate::transaction::part::StagedWrite;
 use crate::transaction::{Decision, TransactionId, Write, WriteResult};
@@ -33,7 +33,7 @@ impl Machine<'_> {
             self.check_moves(partition, payloads == Payloads::Staged)?;
         }
         Ok(match write {
-            &Write::Produce { append, wall_ms } => {
+            &Write::Produce { append, wall_ms, deduplication } => {
                 self.claim_payload(append.payload)?;
                 partition::check_produce(
                     self.partitions,
@@ -42,7 +42,7 @@ impl Machine<'_> {
                     wall_ms,
                 )?;
                 let slot = self.keep_payload(append.payload, &append.header, payloads)?;
-                StagedWrite::Produce { append, wall_ms, slot }
+                StagedWrite::Produce { append, wall_ms, slot, deduplication }
             }
             Write::Send(enqueue) => {
                 self.claim_payload(enqueue.payload)?;
@@ -134,11 +134,9 @@ impl Machine<'_> {
         let is_commit = decision == Decision::Commit;
         let to_commit = payload.filter(|_| is_commit);
         match write {
-            StagedWrite::Produce { append, wall_ms, .. } => {
+            StagedWrite::Produce { append, wall_ms, deduplication, .. } => {
                 if let Some(payload) = to_commit {
-                    let (partitions, context) = (&mut *self.partitions, self.context.reborrow());
-                    let reply =
-                        partition::commit_produce(partitions, context, append, *wall_ms, payload)?;
+                    let reply = self.commit_produce(append, *wall_ms, *deduplication, payload)?;
                     return Ok(Some(reply.map_or(WriteResult::Dropped, WriteResult::Appended)));
                 }
             }
@@ -172,6 +170,36 @@ impl Machine<'_> {
             }
         }
         Ok(None)
+    }
+
+    /// Appends a batch, unless its id is that of an earlier record. Returns `None` if the partition
+    /// is deleted.
+    fn commit_produce(
+        &mut self,
+        append: &Append,
+        wall_ms: Option<i64>,
+        id: Option<[u8; 16]>,
+        payload: &PayloadRef,
+    ) -> Result<Option<BatchAppendReply>, Error> {
+        let Self { partitions, queues, context, .. } = self;
+        if let Some(id) = &id
+            && let Ok(state) = partitions.live_log(append.partition)
+            && let Some(base_offset) = queues.find_topic_id(context, append.partition, id)?
+        {
+            return Ok(Some(BatchAppendReply {
+                base_offset,
+                append_time_ms: context.stamp.time_ms,
+                log_start_offset: state.log_start_offset,
+                duplicate: true,
+                timestamp_type: state.settings.timestamp_type,
+            }));
+        }
+        let reply =
+            partition::commit_produce(partitions, context.reborrow(), append, wall_ms, payload)?;
+        if let Some(new) = id.zip(reply.map(|reply| reply.base_offset)) {
+            queues.store_topic_ids(context.reborrow(), append.partition, [new])?;
+        }
+        Ok(reply)
     }
 
     fn claim_payload(&mut self, index: u16) -> Result<(), Rejection> {

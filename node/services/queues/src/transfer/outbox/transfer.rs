@@ -265,7 +265,7 @@ async fn append_to_topic(
         take_bcc(&mut record.headers);
     }
     let options = SendOptions { deadline, share: None, position: None };
-    let appended = queues.append_records(target.location, records, options).await;
+    let appended = queues.append_records(target.location, records, Vec::new(), options).await;
     appended.map(drop).map_err(|it| it.about(format_args!("topic {}", target.name)))
 }
 
