@@ -27,7 +27,7 @@ async fn a_repeat_gets_the_stored_result_before_any_other_refusal() {
         let id = session.commit_unit(unit.clone()).await.unwrap().id;
         let duplicate = Ok(UnitOutcome { id, duplicate: Some(RESULT), writes: Vec::new() });
         // The lease has ended and the offset has changed.
-        let mut retries = vec![unit.writes.clone(); 3];
+        let mut retries = vec![unit.writes; 3];
         // Neither payloads nor inputs make a unit other work.
         retries[1].push(send(&pipeline.output, b"later"));
         retries[2].retain(|it| matches!(it, UnitWrite::Send { .. } | UnitWrite::Produce { .. }));

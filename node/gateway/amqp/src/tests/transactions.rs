@@ -256,7 +256,7 @@ async fn a_transaction_whose_copies_exceed_a_native_unit_is_atomic() {
     }
     client.declare("s", &[("x-queue-type", text("stream"))]).await;
     client.declare_full().await;
-    let body = "x".repeat(1 << 20);
+    let body = "x".repeat(1_000_000);
     for (last, stored) in [("full", 0), ("s", 1)] {
         let keys: Vec<_> = queues.iter().map(|queue| text(queue)).collect();
         let headers = table(&[("CC", AMQPValue::FieldArray(keys.into()))]);
