@@ -21,7 +21,7 @@ from drill_world import DAY_S, EXPIRING_QUEUE, PROCEDURES, Drill, compile_preloa
 from execution import Failed, check_everything, failure_of, report
 from harness import wait_until
 from plan import OPERATIONS, Draw, Omitted, Step
-from settings import Settings
+from settings import WEEK, Settings
 
 # The number of procedures that are drawn after the first backup.
 LENGTH = 6
@@ -47,7 +47,7 @@ RIGHTS_AT_RISK = frozenset(
 UNUSED = frozenset("deduplication-ids delayed expiring old-timestamps sqs sns".split())
 TOPICS: tuple[Settings, ...] = (
     {},
-    {"retention_ms": "-1"},
+    {"retention_ms": WEEK},
     {"cleanup_policy": "compact", "lookups": "true"},
 )
 QUEUES: tuple[Settings, ...] = (
@@ -90,7 +90,7 @@ def draw_plan(draw: Draw) -> list[Step]:
     add("found_cluster")
     if draw.chance(0.5):
         add("encrypt_backups")
-    add("create_topic", topic="t0", changes={}, via="grpc")
+    add("create_topic", topic="t0", changes={"retention_ms": WEEK}, via="grpc")
     add("create_topic", topic="t1", changes=draw.one(*TOPICS), via="grpc")
     add("create_queue", queue="q0", changes=draw.one(*QUEUES))
     if draw.chance(0.7, "expiring-queue"):

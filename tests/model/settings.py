@@ -26,6 +26,7 @@ Table = dict[str, tuple[str, ...] | Excluded]
 Settings = dict[str, str]
 
 HOUR = "3600000"
+WEEK = "604800000"
 IN_SCHEMAS = Excluded("the operations of schemas.py set it")
 MESSAGE_BYTES_MAX = ("1048588", "524288", "2097152")
 DURABILITY = ("quorum-fsync", "quorum-memory", "leader")
@@ -45,7 +46,7 @@ TOPIC: Table = {
     "producer_expiry_ms": ("604800000", HOUR),
     "producers_max": ("5000", "100"),
     "retention_bytes": ("-1", "1", "1073741824"),
-    "retention_ms": ("604800000", "-1", HOUR),
+    "retention_ms": ("-1", WEEK, HOUR),
     "schema_subject": IN_SCHEMAS,
     "timestamp_ahead_ms_max": (HOUR, "-1", "60000"),
     "timestamp_behind_ms_max": ("-1", HOUR),

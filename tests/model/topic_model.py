@@ -12,6 +12,10 @@ from values import Payload
 
 # An upper bound for the difference between the clocks of two shards.
 CLOCK_DIFFERENCE_S = 0.1
+# A record with an old timestamp stays this long after its append.
+RECENT_S = 300
+# An upper bound for the duration of one operation, during which the model stands still.
+OPERATION_S_MAX = 120
 
 
 @dataclass(frozen=True)
@@ -44,6 +48,13 @@ class Record:
 
     def precedes(self, other: "Record") -> bool:
         return self.latest_s + CLOCK_DIFFERENCE_S < other.earliest_s
+
+    def may_expire(self) -> bool:
+        """Whether a retention of an hour can delete it before the next operation ends."""
+        return self.is_old and time.monotonic() + OPERATION_S_MAX > self.earliest_s + RECENT_S
+
+    def must_expire(self) -> bool:
+        return self.is_old and time.monotonic() > self.latest_s + RECENT_S
 
 
 @dataclass
@@ -140,7 +151,7 @@ class Topic:
         """Returns the log start offset that retention must reach."""
         due = partition.start_min
         if self.has_policy("delete") and self.settings["retention_ms"] == HOUR:
-            old = {it.offset for it in partition.records if it.is_old}
+            old = {it.offset for it in partition.records if it.must_expire()}
             while due in old:
                 due += 1
         if self.has_policy("delete") and self.settings["retention_bytes"] == "1":
@@ -166,7 +177,7 @@ class Topic:
         bound = 0
         if self.has_policy("delete") and self.settings["retention_ms"] == HOUR:
             kept = filter(partition.is_certain, partition.records)
-            bound = next((it.offset for it in kept if not it.is_old), partition.end)
+            bound = next((it.offset for it in kept if not it.may_expire()), partition.end)
         if self.has_policy("delete") and self.settings["retention_bytes"] == "1":
             bound = max(bound, partition.end - 1)
         return bound

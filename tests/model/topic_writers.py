@@ -80,6 +80,7 @@ def create_topic(
     if via == "kafka":
         # Kafka does not compact the active segment, and its applications rely on that.
         merged["compaction_spares_recent"] = "true"
+        merged["retention_ms"] = settings.WEEK
     merged |= changes
     if not topic_model.is_valid(merged):
         return

@@ -135,6 +135,8 @@ def described(it: Cluster) -> list[object]:
     configs = it.kafka.describe_configs([topic])[topic].result()
     rabbit = it.http("GET", "/api/definitions/shop")
     views: list[object] = [
+        # A copy's default is no retention, so the original's default is set on it.
+        configs.pop("retention.ms").value,
         {name: (entry.value, entry.source) for name, entry in configs.items()},
         it.kafka.describe_acls(admin.AclBindingFilter(*ACL, *GRANT)).result(),
         it.sns.list_tags_for_resource(ResourceArn=TOPIC)["Tags"],
@@ -222,7 +224,8 @@ def declare_a_filled_topic(it: Cluster) -> None:
 
     policy = {"pattern": "^old$", "definition": {"max-age": "30D", "max-length-bytes": 1}}
     it.http("PUT", "/api/policies/%2F/old", policy)
-    it.run("topic create old")
+    # A Kafka client's topic starts with a retention of seven days.
+    it.kafka.create_topics([admin.NewTopic("old", 1)])["old"].result()
     it.run("produce old", "record\n")
     stream = {"durable": True, "arguments": {"x-queue-type": "stream"}}
     it.http("PUT", "/api/queues/%2F/old", stream)

@@ -48,6 +48,7 @@ mod connections;
 mod conversion;
 mod definitions;
 mod diagnosis;
+mod disk_use;
 mod encryption;
 mod events;
 mod exchanges;

@@ -76,6 +76,7 @@ mod redrives;
 mod replica_order;
 mod requests;
 mod restore_target;
+mod retention;
 mod routes;
 mod row_cleanup;
 mod salvage;

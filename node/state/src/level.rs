@@ -249,6 +249,8 @@ impl FeatureLevel {
     pub const LOST_PASSWORDS: Self = Self(12);
     /// The feature level from which a feed's owner can change, also through a restore.
     pub const FEED_OWNERS: Self = Self(12);
+    /// The feature level from which retention by age spares every recently appended batch.
+    pub const RECENT_APPENDS: Self = Self(12);
     /// The newest level that this release supports.
     pub const NEWEST: Self = Self(12);
 

@@ -43,6 +43,8 @@ pub enum Mutant {
     QueueConsumersForgotten,
     /// A detached consumer's messages stay leased.
     QueueDetachKeepsLeases,
+    /// A topic without retention deletes the records whose timestamps are a week old.
+    TopicExpiresByDefault,
     /// A subscription occasionally skips records.
     SubscriptionSkips,
     /// A consumer group member is assigned a partition that another member still owns.

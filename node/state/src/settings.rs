@@ -5,6 +5,7 @@
 
 mod bounds;
 mod choices;
+mod default_retention;
 mod delete_retention;
 mod quantity;
 mod ratio;
@@ -17,6 +18,7 @@ pub use self::bounds::{MESSAGE_BYTES_MAX_MAX, MESSAGE_BYTES_MAX_MIN, TRANSFER_BY
 pub use self::choices::{
     CleanupPolicy, Compression, CompressionPolicy, Durability, SettingName, TimestampType,
 };
+pub use self::default_retention::DEFAULT_RETENTION_CONFIG;
 pub use self::quantity::Unit;
 pub use self::ratio::Ratio;
 use crate::grace::Grace;
@@ -179,6 +181,12 @@ impl Settings {
         self.cleanup_policy.compacts() && !self.is_mirror
     }
 
+    /// Whether the age or the size of the records is limited.
+    pub fn has_retention(&self) -> bool {
+        self.cleanup_policy.deletes()
+            && (self.retention_ms != UNLIMITED || self.retention_bytes != UNLIMITED)
+    }
+
     /// Checks every setting against its bounds.
     ///
     /// # Errors
@@ -251,7 +259,8 @@ pub struct Overrides {
     pub compaction_spares_recent: Option<bool>,
     /// The configs that the settings above cannot reproduce: those without an equivalent, and those
     /// in another spelling. They are shown to Kafka clients. The size limits among them apply to
-    /// Kafka producers, and the segment limits to compaction.
+    /// Kafka producers, and the segment limits to compaction. [`DEFAULT_RETENTION_CONFIG`] is set
+    /// only at creation, and is not shown.
     #[cbor(n(22), with = "crate::codec::unset", has_nil)]
     pub kafka_configs: KafkaConfigs,
     /// Set only at creation. It has no [`SettingName`], so no change of settings can reset it.

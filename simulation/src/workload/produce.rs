@@ -8,10 +8,13 @@ use kontiki_client::{Error, NewRecord, Producer, ProducerOptions};
 use rand::Rng as _;
 
 use super::{Context, outcome, record};
+use crate::entropy::EPOCH_S;
 use crate::history::{self, Call, OpId, OpResponse, RecordName};
 
 /// Maximum number of records that a client has in flight.
 const IN_FLIGHT_MAX: usize = 60;
+/// The timestamp of records that are copied from elsewhere: 30 days before the run.
+const OLD_TIMESTAMP_MS: i64 = (EPOCH_S.cast_signed() - 30 * 86_400) * 1_000;
 
 pub(super) async fn run(mut context: Context, idempotent: bool) {
     let (mut number, mut session) = (0, 0);
@@ -76,7 +79,12 @@ async fn send_session(
             checksum: crc32c::crc32c(&value),
         };
         let op = context.invoke(call);
+        // The first topic has default settings, so it must keep these records too.
+        let is_old = session.is_multiple_of(2) && at.topic == context.topics.stable[0].0;
         let mut new = NewRecord::new(at.topic, value).partition(at.partition);
+        if is_old {
+            new = new.timestamp_ms(OLD_TIMESTAMP_MS);
+        }
         if let Some(key) = key {
             new = new.key(key);
         }

@@ -26,13 +26,15 @@ pub async fn set_up(
 ) -> Result<(), String> {
     for (topic, partitions) in topics.stable.iter().chain(&topics.shared) {
         let (topic, partitions) = (topic.clone(), *partitions);
-        let settings = BTreeMap::new();
-        let call = Call::CreateTopic { topic: topic.clone(), partitions, settings };
+        let settings = initial_settings(&topic, topics);
+        let call =
+            Call::CreateTopic { topic: topic.clone(), partitions, settings: settings.clone() };
         let op = recorder.invoke(trace.now(), ClientId(0), call);
         let created = with_retries(|| async {
             let request = v1::CreateTopicRequest {
                 topic: topic.clone(),
                 partitions,
+                settings: settings.clone().into_iter().collect(),
                 if_not_exists: true,
                 ..v1::CreateTopicRequest::default()
             };
@@ -88,10 +90,16 @@ pub async fn set_up(
     Ok(())
 }
 
+/// Most topics have the product's defaults. Two get a retention that only a wrong clock can reach.
+fn initial_settings(topic: &str, topics: &Topics) -> BTreeMap<String, String> {
+    let expires = topic == topics.retained || topic == topics.trimmed;
+    expires.then(|| ("retention_ms".to_owned(), "604800000".to_owned())).into_iter().collect()
+}
+
 /// Reads all records at the end of a simulation, from the topics that are never deleted during it.
 ///
 /// # Errors
-/// Fails if a topic cannot be read to its end.
+/// Fails if a topic cannot be read to its end, or has a retention that nobody has set.
 pub async fn final_logs(
     client: &Client,
     topics: &Topics,
@@ -102,6 +110,11 @@ pub async fn final_logs(
         let described =
             with_retries(|| async { client.admin().describe_topic(request.clone()).await }).await;
         let described = described.map_err(|error| format!("{topic}: {error}"))?;
+        // A run is too short to show a deletion: old records stay for five minutes in any case.
+        let retention_ms = described.settings.get("retention_ms");
+        if initial_settings(topic, topics).is_empty() && retention_ms.is_some_and(|it| it != "-1") {
+            return Err(format!("{topic} has default settings, but a retention"));
+        }
         for partition in (0..).take(described.partitions.len()) {
             let part = PartitionName { topic: topic.clone(), partition };
             let log = read(client, &part).await;

@@ -36,7 +36,8 @@ impl Session {
             let kind = if batch.is_queue { Kind::Queue } else { Kind::Topic };
             self.caller.may_see(kind, &batch.topic)
         });
-        call.finish(Ok(described))
+        let explained = self.explain_low_disks(Arc::new(described)).await;
+        call.finish(Ok(Arc::unwrap_or_clone(explained)))
     }
 
     /// Whether `node` is reachable from this node. Like metadata, this needs no permission.

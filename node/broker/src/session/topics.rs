@@ -29,8 +29,8 @@ impl Session {
         self.create_any_topic(create, None).await
     }
 
-    /// Like [`create_topic`](Self::create_topic), for a Kafka client. Stores its configs, and makes
-    /// compaction spare the topic's recent records.
+    /// Like [`create_topic`](Self::create_topic), for a Kafka client. Stores its configs. The
+    /// topic has Kafka's default retention, and compaction spares its recent records.
     ///
     /// # Errors
     /// As [`create_topic`](Self::create_topic).

@@ -22,8 +22,12 @@ async fn retention_deletes_expired_records() {
     old.timestamp_ms = node.time_ms.load(Ordering::SeqCst) - 3_599_000;
     node.produce("t", 0, vec![old]).await.expect("write succeeds");
     node.produce("t", 0, vec![record(b"new")]).await.expect("write succeeds");
-    // Advance the test's wall clock by hand, so that the old record expires.
-    node.time_ms.fetch_add(2_000, Ordering::SeqCst);
+    // The old record expires after a second, but stays for five minutes after its append.
+    for seconds in [200, 110] {
+        assert_eq!(node.state("t", 0).expect("t exists").batches, 2);
+        node.time_ms.fetch_add(seconds * 1_000, Ordering::SeqCst);
+        tokio::time::sleep(std::time::Duration::from_secs(seconds.cast_unsigned())).await;
+    }
     let is_deleted = || node.state("t", 0).is_some_and(|state| state.log_start_offset.0 == 1);
     eventually("the old record is deleted", is_deleted).await;
     assert_eq!(node.state("t", 0).expect("t exists").batches, 1);

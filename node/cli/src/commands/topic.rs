@@ -15,7 +15,8 @@ const MIRRORS_TIMEOUT: Duration = Duration::from_secs(2);
 
 const SETTINGS: &str = "\
 Settings (durations in milliseconds or with a unit: 12h, 7d; sizes in bytes or with a unit: 64MiB):
-  retention_ms        delete batches older than this; -1: never (default 604800000, 7 days)
+  retention_ms        delete batches older than this; -1: never (default, but 7 days for topics
+                      that Kafka clients or releases before 0.4.0 have created)
   retention_bytes     delete the oldest batches if a partition exceeds this; -1: unlimited (default)
   message_bytes_max   maximum size of a record batch (default 1048588, at most 67108864)
   durability          quorum-fsync (default) | quorum-memory | leader

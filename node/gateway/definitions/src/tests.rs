@@ -6,6 +6,7 @@ mod declarations;
 mod feeds;
 mod owners;
 mod policies;
+mod retention;
 mod sequences;
 
 use kontiki_broker::access::LoginKind;
@@ -159,7 +160,7 @@ async fn only_a_change_that_can_drop_data_needs_consent() {
     for (old, new, is_lossy) in [
         ("'30d'", "'60d'", false),
         ("'30d'", "'1d'", true),
-        ("retention_ms = '30d',", "", true),
+        ("retention_ms = '30d',", "", false),
         ("'30d'", "'30d', cleanup_policy = 'compact'", true),
         ("'30d'", "'30d', durability = 'leader'", true),
         ("'segment.ms' = 60000", "", false),

@@ -6,7 +6,7 @@ use kontiki_shards::{Code, Error, Kind, RetryPolicy, boxed};
 use kontiki_state::catalog::{AlterTopic, Command, Reply, Topic};
 use kontiki_state::partition;
 use kontiki_state::queue::QueueSettings;
-use kontiki_state::settings::{KafkaConfigs, Overrides, Settings};
+use kontiki_state::settings::{KafkaConfigs, Overrides, SettingName, Settings};
 use tokio::time::Instant;
 
 use crate::create::unexpected_reply;
@@ -30,7 +30,7 @@ impl Topics {
         validate_only: bool,
     ) -> Result<BTreeMap<String, String>, Error> {
         let deadline = self.node.default_deadline();
-        let set = Overrides { kafka_configs, ..settings::parse_changes(&set)? };
+        let mut set = Overrides { kafka_configs, ..settings::parse_changes(&set)? };
         let mut reset = settings::parse_names(&reset)?;
         let inspect = |topic: &Topic| {
             let is_topic = require_topic(topic, "use AlterQueue (kontiki queue alter)");
@@ -41,6 +41,9 @@ impl Topics {
         set.check_level(level)?;
         // Older releases cannot decode the name of a newer setting, and no topic has it set yet.
         reset.retain(|name| name.level() <= level);
+        if reset.contains(&SettingName::RetentionMs) {
+            set.retention_ms = set.retention_ms.or(overrides.retention_after_reset());
+        }
         for name in &reset {
             overrides.reset(*name);
         }

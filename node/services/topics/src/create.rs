@@ -72,7 +72,8 @@ impl Topics {
     }
 
     /// Like [`create_topic`](Self::create_topic). `kafka_configs` is present if a Kafka client
-    /// creates the topic, whose compaction then spares recent records.
+    /// creates the topic, which then has Kafka's default retention, and whose compaction spares
+    /// recent records.
     ///
     /// # Errors
     /// As [`create_topic`](Self::create_topic).
@@ -130,6 +131,8 @@ impl Topics {
             let compaction_spares_recent = has_level.then_some(true);
             let kafka = Overrides { kafka_configs, compaction_spares_recent, ..Default::default() };
             overrides.set(&kafka);
+        } else if create.queue.is_none() {
+            overrides.keep_by_default(self.node.feature_level());
         }
         Ok(overrides)
     }

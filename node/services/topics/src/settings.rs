@@ -50,25 +50,26 @@ pub struct Setting {
     pub name: &'static str,
     /// The effective value.
     pub value: String,
-    /// The default value.
+    /// The value after a reset.
     pub default: String,
-    /// Whether the value was set explicitly for this topic, or follows from one that was.
+    /// Whether the value was set explicitly for this topic, or differs from that of a Kafka
+    /// client's new topic.
     pub is_overridden: bool,
 }
 
 /// Returns all settings of a topic with the given overrides.
 pub(crate) fn all(overrides: &Overrides) -> Vec<Setting> {
-    let (settings, defaults) = (overrides.effective(), Settings::default());
+    let (settings, defaults) = (overrides.effective(), overrides.defaults());
     let one = |name: SettingName| {
         let (value, default) = (show_one(&settings, name), show_one(&defaults, name));
-        // A tool that copies only the overrides must get an event store's unlimited retention.
-        let is_overridden = overrides.is_set(name) || value != default;
+        // A Kafka tool that copies only the overrides must get an unlimited default retention.
+        let is_overridden = overrides.is_set(name) || value != show_one(&Settings::default(), name);
         Setting { name: name.as_str(), value, default, is_overridden }
     };
     SettingName::ALL.into_iter().map(one).collect()
 }
 
-/// Returns all settings that a topic created with the given overrides would have.
+/// Returns all settings that a Kafka client's topic would have with the given overrides.
 ///
 /// # Errors
 /// Fails on the first unknown name or invalid value. The error says what is accepted.

@@ -23,6 +23,7 @@ use super::sequence::ProducerState;
 use super::state::PartitionState;
 use crate::codec;
 use crate::level::FeatureLevel;
+use crate::level::FeatureLevel;
 use crate::partition::transaction::marker;
 
 const LEVEL_VERSION: u8 = 1;
@@ -235,7 +236,8 @@ pub fn committed_positions(
     rows.iter().map(decode).collect()
 }
 
-/// Whether retention would remove any records from the partition at `now_ms`.
+/// Whether retention would remove any records from the partition at `now_ms`. It follows the newest
+/// rules, which keep the most, so that a leader delays the removal at older feature levels too.
 ///
 /// # Errors
 /// Fails on a storage error.
@@ -251,7 +253,9 @@ pub fn retention_due(
     }
     let from = state.first_base_offset;
     let oldest = first_batch(view, space, partition, from, state.log_end_offset)?;
-    Ok(oldest.is_some_and(|oldest| retention::is_removable(state, &oldest, now_ms)))
+    Ok(oldest.is_some_and(|oldest| {
+        retention::is_removable(state, &oldest, now_ms, FeatureLevel::NEWEST)
+    }))
 }
 
 /// Returns the offset at which the log would start if retention ran at `now_ms`. Examines at most
@@ -272,7 +276,7 @@ pub fn retained_from(
     let at = (space, partition);
     let removed =
         retention::remove_head(view, &mut discarded, at, &mut state, limit, |state, oldest| {
-            retention::is_removable(state, oldest, now_ms)
+            retention::is_removable(state, oldest, now_ms, FeatureLevel::NEWEST)
         })?;
     Ok(removed.end.max(state.first_base_offset.min(state.log_start_offset)))
 }

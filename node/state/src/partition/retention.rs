@@ -11,25 +11,37 @@ use super::read::{self, AbortedRange, Batch};
 use super::state::PartitionState;
 use crate::accounting;
 use crate::grace::Limit;
+use crate::level::FeatureLevel;
 use crate::merged::MergedView;
 use crate::model_mutant::ModelMutant;
+use crate::mutant::{self, Mutant};
 use crate::overlay;
 use crate::partition::transaction::marker;
-use crate::settings::UNLIMITED;
+use crate::settings::{Settings, UNLIMITED};
 
 /// Maximum number of rows that one storage scan reads.
 const SCAN_ROWS: usize = 256;
 
+/// A batch with old timestamps stays this long after its append, unless the retention is shorter.
+/// Programs rely on that, because it is the interval of Kafka's retention checks.
+const RECENT_MS: i64 = 300_000;
+
 /// Whether the oldest batch of a partition may be removed at `now_ms`. Batches from the last stable
 /// offset on are kept, or an open transaction could commit with only some of its records.
-pub(super) fn is_removable(state: &PartitionState, oldest: &Batch, now_ms: i64) -> bool {
+pub(super) fn is_removable(
+    state: &PartitionState,
+    oldest: &Batch,
+    now_ms: i64,
+    level: FeatureLevel,
+) -> bool {
     let is_stable = oldest.next_offset() <= state.last_stable_offset()
+        || level < FeatureLevel::STABLE_RETENTION
         || ModelMutant::RetentionIgnoresTransactions.is_enabled();
-    is_stable && is_expired(state, oldest, now_ms)
+    is_stable && is_expired(state, oldest, now_ms, level)
 }
 
 /// Whether the oldest batch of a partition is deleted, or beyond its retention at `now_ms`.
-pub(super) fn is_expired(state: &PartitionState, oldest: &Batch, now_ms: i64) -> bool {
+fn is_expired(state: &PartitionState, oldest: &Batch, now_ms: i64, level: FeatureLevel) -> bool {
     let row = &oldest.row;
     if below_start(state, oldest) {
         return true;
@@ -41,8 +53,18 @@ pub(super) fn is_expired(state: &PartitionState, oldest: &Batch, now_ms: i64) ->
     }
     let newest = if row.max_timestamp >= 0 { row.max_timestamp } else { row.append_time };
     let applies = |limit| !state.spares(limit, oldest.base_offset, now_ms);
+    if mutant::is(Mutant::TopicExpiresByDefault)
+        && newest < now_ms.saturating_sub(Settings::default().retention_ms)
+    {
+        return true;
+    }
+    // An append time far in the future is from a wrong clock, and must not suspend retention.
+    let recent = -RECENT_MS..=RECENT_MS.min(settings.retention_ms);
+    let is_recent = level >= FeatureLevel::RECENT_APPENDS
+        && recent.contains(&now_ms.saturating_sub(row.append_time));
     if settings.retention_ms != UNLIMITED
         && newest < now_ms.saturating_sub(settings.retention_ms)
+        && !is_recent
         && applies(Limit::Age)
     {
         return true;

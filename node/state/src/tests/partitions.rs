@@ -8,6 +8,7 @@ mod events;
 mod events_cleanup;
 mod lookups;
 mod mirrors;
+mod old_timestamps;
 mod reads;
 mod staging;
 mod transactions;

@@ -35,8 +35,8 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
     Ok(())
 }
 
-/// Checks that no records were deleted unless a client asked for it. A simulation is too short for
-/// the default retention to delete any.
+/// Checks that no records were deleted unless a client asked for it. A topic with default
+/// settings keeps records of any age, and a run is too short for the others' initial retention.
 fn check_retention(evidence: &Evidence) -> Result<(), Violation> {
     for (topic, partitions) in &evidence.logs {
         let shortened = evidence.history.ops.iter().any(|op| {
@@ -47,7 +47,7 @@ fn check_retention(evidence: &Evidence) -> Result<(), Violation> {
             if log.log_start > 0 {
                 let text = format!(
                     "{topic}/{partition} starts at offset {}, although no client deleted records \
-                     and the retention is one week",
+                     or changed the retention",
                     log.log_start
                 );
                 return Err(violation(NOT_BEFORE_ITS_TIME.name, text, &[]));

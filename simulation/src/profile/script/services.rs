@@ -11,6 +11,11 @@ pub(super) const SCRIPTS: &[Script] = &[
         configure: |it| it.with_pipelines("returning-leader"),
     },
     Script {
+        name: "script-default-topic",
+        mutants: &["topic-expires-by-default"],
+        configure: |it| it.with_clients(&[Workload::IdempotentProducer]),
+    },
+    Script {
         name: "script-subscription",
         mutants: &["subscription-skips"],
         configure: |it| {

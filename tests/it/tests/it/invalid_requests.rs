@@ -201,8 +201,6 @@ async fn invalid_encoded_batches_are_rejected() {
             let what = format!("a decompression bomb of {} bytes, {compression}", bomb.len());
             assert_rejected(&what, send(bomb).await, ErrorKind::Invalid, &["max"]);
         }
-        // Check only the end offset: retention may already have removed the valid batch, whose
-        // timestamp is years old.
         let (_, end) = api.offsets(TOPIC, 0).await.expect("the topic exists");
         assert_eq!(end, 1, "no invalid batch may be stored");
     })

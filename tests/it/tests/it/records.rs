@@ -65,8 +65,6 @@ fn edge_case_records() -> Vec<v1::Record> {
 async fn start_cluster(name: &str) -> (Cluster, Vec<Api>) {
     let cluster = Cluster::start_stable(name).await;
     cluster.create_topic(TOPIC, 1).await;
-    // The timestamps of these tests are older than the default retention.
-    crate::damaged_batches::run(&cluster, &format!("topic alter {TOPIC} --set retention_ms=-1"));
     cluster.leader(TOPIC, 0).await;
     let nodes = cluster.addresses().into_iter().map(Api::new).collect();
     (cluster, nodes)
@@ -319,7 +317,7 @@ async fn topics_are_created_changed_and_deleted() {
     };
     let altered = topics.alter_topic(request).await.expect("altered").into_inner().settings;
     assert_eq!(altered.get("retention_bytes").map(String::as_str), Some("1000000"));
-    assert_eq!(altered.get("retention_ms").map(String::as_str), Some("604800000"));
+    assert_eq!(altered.get("retention_ms").map(String::as_str), Some("-1"));
     let request = v1::DescribeTopicRequest { topic: "many".to_owned() };
     let described = topics.describe_topic(request).await.expect("described").into_inner();
     assert_eq!(described.partitions.len(), 6);

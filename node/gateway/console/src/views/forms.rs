@@ -25,7 +25,9 @@ fn fields(request: &ViewRequest<'_>) -> Result<String, Error> {
         Topic,
         Queue,
     }
-    let topic = topic_settings::parse(&BTreeMap::new())?.effective();
+    let mut overrides = topic_settings::parse(&BTreeMap::new())?;
+    overrides.keep_by_default(FeatureLevel::NEWEST);
+    let topic = overrides.effective();
     let (defaults, common, others) = match request.params()? {
         Params::Topic => (topic_settings::show(&topic), settings::TOPIC_COMMON, settings::TOPIC),
         Params::Queue => {

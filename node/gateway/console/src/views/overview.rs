@@ -104,7 +104,10 @@ struct Queues {
 }
 
 async fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
-    let description = request.session.overview()?;
+    let description = match request.session.overview()? {
+        Some(cluster) => Some(request.session.explain_low_disks(cluster).await),
+        None => None,
+    };
     let activity = request.session.activity().await?;
     let attention = attention::cards(request.session, &activity).await;
     let now_ms = activity.time_ms();

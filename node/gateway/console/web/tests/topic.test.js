@@ -237,7 +237,7 @@ test('a topic is created, written to, edited, purged and deleted', async (t) => 
   await page.getByText('(1 GiB)').waitFor();
   await check(page, 'topic-settings');
   const { retention_ms, retention_bytes } = describe().settings;
-  assert.deepEqual([retention_ms, retention_bytes], ['604800000', '1073741824']);
+  assert.deepEqual([retention_ms, retention_bytes], ['-1', '1073741824']);
 
   await tab(page, 'Partitions').click();
   await openDialog(page, 'Add partitions');

@@ -5,7 +5,7 @@ use kontiki_broker::ParameterKey;
 use kontiki_broker::topics::{NewTopic, is_internal_topic, settings};
 use kontiki_kafka::check_stored_config;
 use kontiki_state::catalog::{self, AlterTopic, Catalog, Command, CreateTopic, FeatureLevel};
-use kontiki_state::settings::{KafkaConfigs, Overrides, SettingName};
+use kontiki_state::settings::{DEFAULT_RETENTION_CONFIG, KafkaConfigs, Overrides, SettingName};
 use kontiki_storage::id::TopicId;
 use serde::{Deserialize, Serialize};
 
@@ -109,6 +109,21 @@ fn with_policy(mut wanted: Map, row: &catalog::Topic, catalog: &Catalog) -> Map 
     wanted
 }
 
+/// Returns the overrides that give an existing topic the `wanted` settings.
+fn overrides_for(
+    mut wanted: Overrides,
+    row: &catalog::Topic,
+    catalog: &Catalog,
+) -> Result<Overrides, Refusal> {
+    wanted.retention_ms = wanted.retention_ms.or(row.overrides.retention_after_reset());
+    let mut overrides = parse(&with_policy(explicit(&wanted), row, catalog))?;
+    // An export spells out a default retention, which is no change.
+    if overrides.effective().retention_ms == row.settings().retention_ms {
+        overrides.retention_ms = row.overrides.retention_ms;
+    }
+    Ok(overrides)
+}
+
 impl Topic {
     fn of(row: &catalog::Topic, catalog: &Catalog) -> Self {
         let effective = settings::show(&row.settings());
@@ -119,10 +134,16 @@ impl Topic {
                 .is_ok()
                 .then(|| (name.clone(), value))
         });
+        let mut settings = without_policy(row, catalog);
+        // The default retention of the topic that the export is applied to may be another one.
+        if !row.settings().event_store {
+            let name = SettingName::RetentionMs.as_str();
+            settings.entry(name.to_owned()).or_insert_with(|| effective[name].clone());
+        }
         Self {
             name: row.name.clone(),
             partitions: u32::try_from(row.partitions.len()).ok(),
-            settings: Texts::with_units(without_policy(row, catalog)),
+            settings: Texts::with_units(settings),
             kafka_configs: Texts(configs.collect()),
         }
     }
@@ -147,7 +168,8 @@ impl Topic {
     }
 
     fn alter(&self, edit: &mut Edit, topic: TopicId, old: &Overrides, new: Overrides) {
-        let removed = old.kafka_configs.keys().map(|name| (name.clone(), None));
+        let removed = old.kafka_configs.keys().filter(|name| *name != DEFAULT_RETENTION_CONFIG);
+        let removed = removed.map(|name| (name.clone(), None));
         let configs: KafkaConfigs = removed.chain(self.configs()).collect();
         let alter = alteration(topic, old, Overrides { kafka_configs: configs.clone(), ..new });
         let reset = alter.reset.iter().map(ToString::to_string).collect();
@@ -178,7 +200,10 @@ impl Object for Topic {
         }
         let mut overrides = parse(&self.settings.0)?;
         if let Some(row) = found {
-            overrides = parse(&with_policy(explicit(&overrides), row, catalog))?;
+            overrides = overrides_for(overrides, row, catalog)?;
+        } else {
+            let level = catalog.cluster().map_or(FeatureLevel::NEWEST, |it| it.feature_level);
+            overrides.keep_by_default(level);
         }
         let effective = settings::show(&overrides.effective());
         for (name, value) in &self.kafka_configs.0 {

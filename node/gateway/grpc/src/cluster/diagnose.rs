@@ -34,6 +34,7 @@ pub(super) async fn diagnose(
         && request.name.is_empty()
         && let Some(cluster) = service.session.overview()?
     {
+        let cluster = service.session.explain_low_disks(cluster).await;
         let problems = cluster.problems.iter().cloned().chain(service.session.grace_notice());
         response.problems = problems.map(problem_to_wire).collect();
         for (node, shortage) in service.session.memory_shortages(&cluster).await {

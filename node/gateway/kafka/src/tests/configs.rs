@@ -7,6 +7,7 @@ use kafka_protocol::messages::{
     ListConfigResourcesRequest, alter_configs_request, incremental_alter_configs_request,
 };
 use kontiki_broker::testing::orders;
+use kontiki_broker::topics::NewTopic;
 
 use super::admin::{config, create, new_topic};
 use super::basics::metadata_request;
@@ -279,6 +280,34 @@ async fn broker_configs_from_the_configuration_file_are_read_only() {
     assert!(
         client.call(0, &ListConfigResourcesRequest::default()).await.config_resources.is_empty()
     );
+}
+
+#[tokio::test]
+async fn a_native_topic_is_reset_to_no_retention_and_a_copy_gets_that() {
+    let node = TestNode::start(Options::default()).await;
+    let (topic, settings) = ("orders".to_owned(), [].into());
+    let (validate_only, if_not_exists, queue) = (false, false, None);
+    let native = NewTopic { topic, partitions: 1, settings, validate_only, if_not_exists, queue };
+    node.session().create_topic(native).await.unwrap();
+    let mut client = node.connect().await;
+    let resource = alter_configs_request::AlterConfigsResource::default()
+        .with_resource_type(TOPIC)
+        .with_resource_name(text("orders"));
+    let reset_all = AlterConfigsRequest::default().with_resources(vec![resource]);
+    for is_incremental in [false, true] {
+        assert_eq!(set(&mut client, 1, "log.retention.ms", 1, "").await, 0);
+        assert_eq!(set(&mut client, 1, "retention.ms", 0, "9000").await, 0);
+        let code = if is_incremental {
+            set(&mut client, 1, "retention.ms", 1, "").await
+        } else {
+            client.call(2, &reset_all).await.responses[0].error_code
+        };
+        assert_eq!(code, 0);
+        let configs = describe(&mut client, 4, TOPIC, "orders").await;
+        let copied = configs.iter().filter(|one| one.config_source == 1);
+        let copied: Vec<_> = copied.map(|one| (one.name.as_str(), one.value.as_deref())).collect();
+        assert_eq!(copied, [("retention.ms", Some("-1"))]);
+    }
 }
 
 #[tokio::test]

@@ -18,18 +18,14 @@ pub(super) fn retain(
     check_limit(limit)?;
     let start = machine.live_log(partition)?.log_start_offset;
     let now_ms = context.stamp.time_ms;
-    let spares_transactions = machine.level() >= FeatureLevel::STABLE_RETENTION;
-    let counts_discards = machine.level() >= FeatureLevel::COUNTED_DISCARDS;
-    let counts_awaited = machine.level() >= FeatureLevel::AWAITED_RECORDS;
+    let level = machine.level();
+    let counts_discards = level >= FeatureLevel::COUNTED_DISCARDS;
+    let counts_awaited = level >= FeatureLevel::AWAITED_RECORDS;
     let at = (machine.space, partition);
     let state = machine.row_mut(partition);
     let Context { view, batch, .. } = context;
     let removed = retention::remove_head(view, batch, at, state, limit, |state, oldest| {
-        if spares_transactions {
-            retention::is_removable(state, oldest, now_ms)
-        } else {
-            retention::is_expired(state, oldest, now_ms)
-        }
+        retention::is_removable(state, oldest, now_ms, level)
     })?;
     if removed.batches > 0 {
         // The log start stays before a compaction gap, so that offsets in the gap remain valid.

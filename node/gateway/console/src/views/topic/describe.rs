@@ -47,9 +47,10 @@ pub(super) async fn topic(request: &ViewRequest<'_>) -> Result<String, Error> {
     if session.can(Operation::DescribeTopic, &name) {
         (settings, _) = session.topic_settings(&name).await?;
     }
-    let settings = settings
-        .iter()
-        .map(|it| json!({ "name": it.name, "value": it.value, "is_default": !it.is_overridden }));
+    let settings = settings.iter().map(|it| {
+        let (value, default, is_default) = (&it.value, &it.default, it.value == it.default);
+        json!({ "name": it.name, "value": value, "default": default, "is_default": is_default })
+    });
     let total = |of: fn(PartitionSize) -> u64| -> Option<u64> {
         partitions.iter().map(|partition| partition.size.map(of)).sum()
     };

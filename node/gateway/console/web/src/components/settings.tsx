@@ -13,6 +13,8 @@ import './settings.css';
 export interface Setting {
   name: string;
   value: string;
+  /** The value after a reset, which for a topic depends on how it was created. */
+  default?: string;
   is_default: boolean;
 }
 
@@ -108,9 +110,13 @@ export function SettingsFields({ kind, settings = [] }: SettingsFieldsProps): VN
     () => new Map(settings.filter((it) => !it.is_default).map((it) => [it.name, it.value])),
   );
   const isFirst = ({ name, is_common }: Definition): boolean => is_common || changed.has(name);
+  const withOwnDefault = (definition: Definition): Definition => ({
+    ...definition,
+    default: settings.find((it) => it.name === definition.name)?.default ?? definition.default,
+  });
   const fields = (definitions: Definition[]): VNode => (
     <div class="settings-fields">
-      {definitions.map((it) => (
+      {definitions.map(withOwnDefault).map((it) => (
         <SettingField key={it.name} definition={it} value={changed.get(it.name) ?? ''} />
       ))}
     </div>
