@@ -10654,7 +10654,8 @@ pub mod schemas_server {
 /// Topic settings are name/value pairs:
 ///
 /// retention_ms        Delete batches whose largest timestamp is older than this; -1: never.
-/// Default 604,800,000 (7 days).
+/// Default -1, but 7 days for topics that Kafka clients or releases before
+/// 0.4.0 have created.
 /// retention_bytes     Delete the oldest batches when a partition exceeds this size; -1: unlimited
 /// (the default). Only whole batches are deleted, and the newest is always
 /// kept.
