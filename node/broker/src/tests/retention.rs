@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use kontiki_state::catalog::FeatureRange;
+use kontiki_state::settings::Overrides;
 use kontiki_storage::memory::Device;
 
 use super::cluster::three_nodes;
@@ -11,7 +13,7 @@ use crate::cluster::ProblemKind;
 use crate::testing::{Disk, eventually};
 use crate::topics::NewTopic;
 use crate::topics::settings::KafkaConfigs;
-use crate::{FeatureLevel, FeatureRange, Options, Session};
+use crate::{FeatureLevel, Options, Session};
 
 fn retention(value: &str) -> BTreeMap<String, String> {
     [("retention_ms".to_owned(), value.to_owned())].into()
@@ -32,7 +34,7 @@ async fn a_reset_returns_to_the_default_that_the_topic_was_created_with() {
         session.create_topic(topic("limited", retention("1d"))).await.unwrap();
         session.create_topic_with_configs(topic("kafka", [].into()), configs).await.unwrap();
         session.auto_create_topic(topic("automatic", [].into())).await.unwrap();
-        node.create("earlier", 1, kontiki_state::settings::Overrides::default()).await;
+        node.create("earlier", 1, Overrides::default()).await;
         let (day, week) = (86_400_000, 604_800_000);
         for (name, first, default) in [
             ("native", -1, -1),

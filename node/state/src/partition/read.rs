@@ -23,7 +23,6 @@ use super::sequence::ProducerState;
 use super::state::PartitionState;
 use crate::codec;
 use crate::level::FeatureLevel;
-use crate::level::FeatureLevel;
 use crate::partition::transaction::marker;
 
 const LEVEL_VERSION: u8 = 1;
