@@ -9,7 +9,7 @@ use kontiki_cluster::{ClusterDescription, Problem, ProblemKind};
 use kontiki_shards::boxed;
 use tokio::time::{Instant, sleep};
 
-use crate::activity::VisibleActivity;
+use crate::activity::{Activity, VisibleActivity};
 use crate::session::Session;
 
 /// Maximum number of topics that a problem names.
@@ -17,6 +17,11 @@ const NAMED_MAX: usize = 5;
 /// Maximum wait for the first sample of the statistics, which has the sizes.
 const SAMPLE_WAIT: Duration = Duration::from_secs(1);
 const SAMPLE_CHECK: Duration = Duration::from_millis(50);
+
+/// Whether the statistics have only the names of the topics, as they do before the first sample.
+fn lacks_sizes(activity: &Activity) -> bool {
+    !activity.topics.is_empty() && activity.topics.iter().all(|topic| topic.stored.is_none())
+}
 
 impl Session {
     /// Adds the largest topics without retention that the client may describe to the advice for
@@ -32,7 +37,7 @@ impl Session {
         }
         let deadline = Instant::now() + SAMPLE_WAIT;
         let mut activity = self.services.activity().await;
-        while activity.sampled_at.is_none() && Instant::now() < deadline {
+        while lacks_sizes(&activity) && Instant::now() < deadline {
             sleep(SAMPLE_CHECK).await;
             activity = self.services.activity().await;
         }
