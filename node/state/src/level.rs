@@ -259,6 +259,8 @@ impl FeatureLevel {
     pub const KEY_SCOPES: Self = Self(12);
     /// The feature level from which a topic behind an exchange honors deduplication ids.
     pub const TOPIC_DEDUPLICATION: Self = Self(12);
+    /// The feature level from which retention by age spares every recently appended batch.
+    pub const RECENT_APPENDS: Self = Self(12);
     /// The newest level that this release supports.
     pub const NEWEST: Self = Self(12);
 
