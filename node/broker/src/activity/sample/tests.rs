@@ -83,7 +83,7 @@ fn a_report_of_an_earlier_release_leaves_offsets_and_groups_unknown() {
     let mut report = NodeReport::default();
     report.add(ActivityPart { partitions: vec![partition], ..ActivityPart::default() });
     let now = sample(Instant::now(), vec![(1, report)]);
-    assert_eq!((now.range(0), now.has_groups_of(1)), (None, false));
+    assert_eq!((now.size(0), now.has_groups_of(1)), (None, false));
 }
 
 #[test]
