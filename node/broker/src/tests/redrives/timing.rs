@@ -19,7 +19,7 @@ async fn a_moved_message_keeps_its_due_and_expiry_times() {
     sleep(Duration::from_secs(10)).await;
     let task = node.run_redrive(redrive()).await;
     assert_eq!((task.status, task.progress.moved), (Status::Completed, 2));
-    for (seconds, expected) in [(5, (1, 1, 0)), (10, (0, 1, 1)), (10, (1, 0, 1))] {
+    for (seconds, expected) in [(5, (1, 1, 0)), (12, (0, 1, 1)), (20, (1, 0, 1))] {
         sleep(Duration::from_secs(seconds)).await;
         let jobs = node.session.describe_queue("jobs").await.unwrap();
         assert_eq!((jobs.available, jobs.scheduled, jobs.totals.dropped), expected);

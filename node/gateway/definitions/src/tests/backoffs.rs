@@ -31,18 +31,20 @@ async fn a_queue_of_an_earlier_level_keeps_what_its_base_implied() {
     let mut config = testing::start(&Disk::new(), 1_000_000);
     config.spec.features.newest = FeatureLevel::REACQUIRED_LEASES;
     let session = TestNode::start(config).await.session();
+    let create = async |settings: &[(&str, &str)]| {
+        let settings = settings.iter().map(|it| (it.0.to_owned(), it.1.to_owned())).collect();
+        let queue = "q".to_owned();
+        let create = Create { queue, settings, validate_only: false, if_not_exists: true };
+        session.create_queue(create).await.unwrap();
+    };
+    let base = ("backoff_base_ms", "1s");
     // Release 0.3.0 stored this for the base alone.
-    applied(&session, &CONSTANT.replace("factor = 1", "factor = 0")).await;
+    create(&[base, ("backoff_factor", "0"), ("backoff_max_ms", "0")]).await;
     for same in ["backoff_base_ms = '1s'", CONSTANT] {
         assert!(converge(&session, &file(same), None).await.is_empty(), "{same}");
     }
-    for factor in [None, Some(("backoff_factor", "1"))] {
-        let settings = [("backoff_base_ms", "1s")].into_iter().chain(factor);
-        let settings = settings.map(|(name, text)| (name.to_owned(), text.to_owned())).collect();
-        let again =
-            Create { queue: "q".into(), settings, validate_only: false, if_not_exists: true };
-        session.create_queue(again).await.unwrap();
-    }
+    create(&[base]).await;
+    create(&[base, ("backoff_factor", "1")]).await;
     assert_eq!(applied(&session, "backoff_base_ms = '2s'").await, (2_000, 0, 0));
     assert_eq!(applied(&session, "backoff_base_ms = 5, backoff_factor = 3").await, (5, 3_000, 0));
     assert_eq!(applied(&session, "").await, (100, 2_000, 60_000));

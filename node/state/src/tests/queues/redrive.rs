@@ -307,7 +307,7 @@ fn a_step_keeps_due_times_and_counts_messages_that_were_leased_meanwhile() {
     let due_ms = fixture.now() + 60_000;
     assert_eq!(fixture.step(step(1, 0, 3)), (RedriveStatus::Running, 2));
     assert_eq!(fixture.task().progress.stranded, 1);
-    let state = fixture.state().clone();
+    let state = fixture.state();
     let outbox = read::outbox(&fixture.shard.rows, fixture.shard.space, QUEUE, &state, 9).unwrap();
     let due: Vec<_> = outbox.iter().map(|(_, row)| row.transfer.due_ms()).collect();
     assert_eq!(due, [Some(due_ms), None]);
