@@ -1228,6 +1228,9 @@ pub mod activity_part {
         /// Expired messages that a grace period keeps. Not set by earlier releases.
         #[prost(uint64, tag = "13")]
         pub held: u64,
+        /// Dead letters that have no target.
+        #[prost(uint64, tag = "14")]
+        pub kept: u64,
     }
     /// The recent outcomes of a queue's deliveries. `kontiki_queues::Outcomes` describes the fields.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -2017,6 +2017,11 @@ pub struct DescribeQueueResponse {
     /// not an administrator.
     #[prost(string, tag = "26")]
     pub owner: ::prost::alloc::string::String,
+    /// Dead letters that have no target, such as rejected messages of a queue without dead_letter.
+    /// They are not delivered, and are in no other count of messages. Peek, Redrive, DeleteMessages
+    /// and PurgeQueue reach them. Absent if the cluster drops them, because its upgrade is unfinished.
+    #[prost(uint64, optional, tag = "27")]
+    pub kept: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListQueuesResponse {
@@ -2053,6 +2058,8 @@ pub mod list_queues_response {
         pub consumers: u32,
         #[prost(uint64, tag = "6")]
         pub held: u64,
+        #[prost(uint64, tag = "7")]
+        pub kept: u64,
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2153,6 +2160,81 @@ pub struct PeekRequest {
     /// Converts or decodes the returned values.
     #[prost(message, optional, tag = "4")]
     pub conversion: ::core::option::Option<crate::v1::Conversion>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PeekResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub messages: ::prost::alloc::vec::Vec<peek_response::Peeked>,
+    /// Value of `from` for the next page.
+    #[prost(uint64, tag = "2")]
+    pub next: u64,
+    /// Whether more messages may follow this page.
+    #[prost(bool, tag = "3")]
+    pub more: bool,
+}
+/// Nested message and enum types in `PeekResponse`.
+pub mod peek_response {
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct Peeked {
+        /// The message, without a receipt.
+        #[prost(message, optional, tag = "1")]
+        pub message: ::core::option::Option<crate::v1::IncomingMessage>,
+        #[prost(enumeration = "Standing", tag = "2")]
+        pub standing: i32,
+    }
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Standing {
+        Unspecified = 0,
+        /// The message can be received.
+        Available = 1,
+        /// The message is leased to a consumer.
+        Leased = 2,
+        /// The message is scheduled for later delivery.
+        Scheduled = 3,
+        /// The message is being transferred to another queue.
+        Moving = 4,
+        /// The message is a dead letter without a target. It stays until it is redriven or deleted.
+        Kept = 5,
+    }
+    impl Standing {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "STANDING_UNSPECIFIED",
+                Self::Available => "STANDING_AVAILABLE",
+                Self::Leased => "STANDING_LEASED",
+                Self::Scheduled => "STANDING_SCHEDULED",
+                Self::Moving => "STANDING_MOVING",
+                Self::Kept => "STANDING_KEPT",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "STANDING_UNSPECIFIED" => Some(Self::Unspecified),
+                "STANDING_AVAILABLE" => Some(Self::Available),
+                "STANDING_LEASED" => Some(Self::Leased),
+                "STANDING_SCHEDULED" => Some(Self::Scheduled),
+                "STANDING_MOVING" => Some(Self::Moving),
+                "STANDING_KEPT" => Some(Self::Kept),
+                _ => None,
+            }
+        }
+    }
 }
 /// Generated server implementations.
 pub mod queue_server {
@@ -2351,7 +2433,7 @@ pub mod queue_server {
             tonic::Response<crate::v1::SettleResponse>,
             tonic::Status,
         >> + std::marker::Send;
-        /// Rejects messages: moves them to the dead-letter queue, or drops them if there is none.
+        /// Rejects messages: moves them to the dead-letter queue, or keeps them if there is none.
         fn reject(
             &self,
             request: tonic::Request<crate::v1::RejectRequest>,
@@ -2371,16 +2453,13 @@ pub mod queue_server {
         fn peek(
             &self,
             request: tonic::Request<super::PeekRequest>,
-        ) -> impl Future<Output = std::result::Result<
-            tonic::Response<crate::v1::PeekResponse>,
-            tonic::Status,
-        >> + std::marker::Send;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::PeekResponse>, tonic::Status>> + std::marker::Send;
     }
     /// Queues deliver each message to one consumer at a time, until it is settled.
     ///
     /// A received message is leased: no other consumer receives it until the lease expires. The consumer
     /// settles the message by acknowledging it (it is removed), releasing it (it is redelivered) or
-    /// rejecting it (it moves to the dead-letter queue, or is dropped if there is none). An expired
+    /// rejecting it (it moves to the dead-letter queue, or is kept if there is none). An expired
     /// lease counts as a failed delivery, and the message is redelivered. Any node can handle any call.
     #[derive(Debug)]
     pub struct QueueServer<T> {
@@ -3352,6 +3431,19 @@ pub mod feeds_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ScanQueueResponse {
+    /// The matching messages. There may be none although `more` is set.
+    #[prost(message, optional, tag = "1")]
+    pub page: ::core::option::Option<PeekResponse>,
+    /// Number of messages that this call examined.
+    #[prost(uint64, tag = "2")]
+    pub scanned: u64,
+    /// Number of those for which the filter failed to evaluate. They do not match.
+    #[prost(uint64, tag = "3")]
+    pub filter_errors: u64,
+}
 /// Generated server implementations.
 pub mod inspection_server {
     #![allow(
@@ -3371,7 +3463,7 @@ pub mod inspection_server {
             &self,
             request: tonic::Request<crate::v1::ScanQueueRequest>,
         ) -> impl Future<Output = std::result::Result<
-            tonic::Response<crate::v1::ScanQueueResponse>,
+            tonic::Response<super::ScanQueueResponse>,
             tonic::Status,
         >> + std::marker::Send;
         /// Counts messages by dead-letter reason and origin.
@@ -7696,7 +7788,7 @@ pub mod queue_client {
     ///
     /// A received message is leased: no other consumer receives it until the lease expires. The consumer
     /// settles the message by acknowledging it (it is removed), releasing it (it is redelivered) or
-    /// rejecting it (it moves to the dead-letter queue, or is dropped if there is none). An expired
+    /// rejecting it (it moves to the dead-letter queue, or is kept if there is none). An expired
     /// lease counts as a failed delivery, and the message is redelivered. Any node can handle any call.
     #[derive(Debug, Clone)]
     pub struct QueueClient<T> {
@@ -8035,7 +8127,7 @@ pub mod queue_client {
             let request = methods::release.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
-        /// Rejects messages: moves them to the dead-letter queue, or drops them if there is none.
+        /// Rejects messages: moves them to the dead-letter queue, or keeps them if there is none.
         pub async fn reject(
             &mut self,
             request: impl tonic::IntoRequest<crate::latest::RejectRequest>,
@@ -8261,6 +8353,141 @@ pub mod feeds_client {
             Method::new("/kontiki.v1.Feeds/SkipFeedRecord");
         pub const set_feed_owner: Method<crate::latest::SetFeedOwnerRequest, crate::latest::SetFeedOwnerResponse> =
             Method::new("/kontiki.v1.Feeds/SetFeedOwner");
+    }
+}
+/// Generated client implementations.
+pub mod inspection_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+        clippy::double_must_use,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Searches, summarizes and deletes the messages of a queue, typically dead letters.
+    ///
+    /// A scan or summary leases nothing. One call examines a bounded part of the queue: at most 20,000
+    /// messages, about 16 MiB, or about 200 ms of work. Repeat it from `next` while `more` is set. The
+    /// calls do not share a snapshot, so they can see messages that were sent after the first one. Any
+    /// node can handle any call.
+    #[derive(Debug, Clone)]
+    pub struct InspectionClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> InspectionClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InspectionClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            InspectionClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Returns the messages that match a filter, oldest first. Like `Queue.Peek`, it converts or
+        /// decodes bodies if the call asks for that. The filter sees the stored bodies.
+        pub async fn scan_queue(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::latest::ScanQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::ScanQueueResponse>,
+            tonic::Status,
+        > {
+            let request = methods::scan_queue.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
+        }
+        /// Counts messages by dead-letter reason and origin.
+        pub async fn summarize_queue(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::latest::SummarizeQueueRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::SummarizeQueueResponse>,
+            tonic::Status,
+        > {
+            let request = methods::summarize_queue.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
+        }
+        /// Deletes available, scheduled and leased messages, and counts them in `purged_total`. Repeating
+        /// the call is safe. Requires feature level 8.
+        pub async fn delete_messages(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::latest::DeleteMessagesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::latest::DeleteMessagesResponse>,
+            tonic::Status,
+        > {
+            let request = methods::delete_messages.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
+        }
+    }
+    #[doc(hidden)]
+    #[allow(non_upper_case_globals)]
+    pub mod methods {
+        use crate::unary::Method;
+        pub const scan_queue: Method<crate::latest::ScanQueueRequest, crate::latest::ScanQueueResponse> =
+            Method::new("/kontiki.v1.Inspection/ScanQueue");
+        pub const summarize_queue: Method<crate::latest::SummarizeQueueRequest, crate::latest::SummarizeQueueResponse> =
+            Method::new("/kontiki.v1.Inspection/SummarizeQueue");
+        pub const delete_messages: Method<crate::latest::DeleteMessagesRequest, crate::latest::DeleteMessagesResponse> =
+            Method::new("/kontiki.v1.Inspection/DeleteMessages");
     }
 }
 /// Generated client implementations.

@@ -4291,7 +4291,7 @@ pub mod pub_sub_server {
 /// with INVALID_ARGUMENT, stop a redrive, or pause a feed. Dead letters are
 /// exempt. Requires the right to read the subject. Default: none.
 /// attempts_max        Maximum number of attempts. When the last one ends without an
-/// acknowledgement, the message moves to the dead-letter queue, or is dropped
+/// acknowledgement, the message moves to the dead-letter queue, or is kept
 /// if there is none. 0: unlimited (the default).
 /// attempts_counted    deliveries (the default): every delivery counts, even if released as not
 /// failed | failures: only failed deliveries count.
@@ -4311,16 +4311,15 @@ pub mod pub_sub_server {
 /// the class.
 /// dead_letter         Name of the dead-letter queue. While that queue does not exist, messages
 /// for it are retained. If the setting is removed, messages being transferred
-/// are dropped. Dead letters keep their group and priority, and may exceed the
-/// target's message_bytes_max. To break cycles, a message is dropped if it
+/// are kept. Dead letters keep their group and priority, and may exceed the
+/// target's message_bytes_max. To break cycles, a message is kept if it
 /// would return to a queue (see its kontiki.dlq.path header) without having
 /// been rejected by a consumer or exhausted its attempts in between.
 /// dead_letter_exchange
 /// Name of an exchange that routes dead letters, instead of a dead-letter
-/// queue. A dead letter goes once to each queue that it is routed to, and is
-/// dropped if there is none. While the exchange does not exist, dead letters
-/// are retained. They are not routed back to their own queue, unless
-/// rejected_may_return is true.
+/// queue. A dead letter goes once to each queue that it is routed to, and
+/// waits while there is none or the exchange does not exist. It is not routed
+/// back to its own queue, unless rejected_may_return is true.
 /// dead_letter_routing_key
 /// Routing key for dead letters, replacing all of a message's keys; its
 /// kontiki.cc header is renamed kontiki.dlq.original-cc. Default: the routing
@@ -5217,7 +5216,7 @@ pub mod queue_client {
     ///
     /// A received message is leased: no other consumer receives it until the lease expires. The consumer
     /// settles the message by acknowledging it (it is removed), releasing it (it is redelivered) or
-    /// rejecting it (it moves to the dead-letter queue, or is dropped if there is none). An expired
+    /// rejecting it (it moves to the dead-letter queue, or is kept if there is none). An expired
     /// lease counts as a failed delivery, and the message is redelivered. Any node can handle any call.
     #[derive(Debug, Clone)]
     pub struct QueueClient<T> {
@@ -5543,7 +5542,7 @@ pub mod queue_client {
             let request = methods::release.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
-        /// Rejects messages: moves them to the dead-letter queue, or drops them if there is none.
+        /// Rejects messages: moves them to the dead-letter queue, or keeps them if there is none.
         pub async fn reject(
             &mut self,
             request: impl tonic::IntoRequest<super::RejectRequest>,
@@ -5793,7 +5792,7 @@ pub mod queue_server {
             &self,
             request: tonic::Request<super::ReleaseRequest>,
         ) -> std::result::Result<tonic::Response<super::SettleResponse>, tonic::Status>;
-        /// Rejects messages: moves them to the dead-letter queue, or drops them if there is none.
+        /// Rejects messages: moves them to the dead-letter queue, or keeps them if there is none.
         async fn reject(
             &self,
             request: tonic::Request<super::RejectRequest>,
@@ -5813,7 +5812,7 @@ pub mod queue_server {
     ///
     /// A received message is leased: no other consumer receives it until the lease expires. The consumer
     /// settles the message by acknowledging it (it is removed), releasing it (it is redelivered) or
-    /// rejecting it (it moves to the dead-letter queue, or is dropped if there is none). An expired
+    /// rejecting it (it moves to the dead-letter queue, or is kept if there is none). An expired
     /// lease counts as a failed delivery, and the message is redelivered. Any node can handle any call.
     #[derive(Debug)]
     pub struct QueueServer<T> {
@@ -11399,6 +11398,8 @@ pub enum MessageState {
     Moving = 4,
     /// It has left the queue. The last step of a tracked message says how.
     Removed = 5,
+    /// It is a dead letter without a target, and stays until it is redriven or deleted.
+    Kept = 6,
 }
 impl MessageState {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -11413,6 +11414,7 @@ impl MessageState {
             Self::Leased => "MESSAGE_STATE_LEASED",
             Self::Moving => "MESSAGE_STATE_MOVING",
             Self::Removed => "MESSAGE_STATE_REMOVED",
+            Self::Kept => "MESSAGE_STATE_KEPT",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -11424,6 +11426,7 @@ impl MessageState {
             "MESSAGE_STATE_LEASED" => Some(Self::Leased),
             "MESSAGE_STATE_MOVING" => Some(Self::Moving),
             "MESSAGE_STATE_REMOVED" => Some(Self::Removed),
+            "MESSAGE_STATE_KEPT" => Some(Self::Kept),
             _ => None,
         }
     }

@@ -210,12 +210,10 @@ def check_outage(folder):
         cluster.command("queue", "create", "in", "--set=attempts_max=1")
         send(cluster, "in", [str(n) for n in range(50)])
         with Link(folder, endpoint.table("a", queue='"in"'), cluster).run() as link:
-            link.await_problem("has no dead-letter target")
-            link.refuses("has no dead-letter target", "run", "--dry-run")
-            link.refuses("link a is failing", "status")
+            # The queue needs no dead-letter target, because it keeps failed messages.
+            link.await_problem("connection failed")
             cluster.command("queue", "create", "in.dead")
             cluster.command("queue", "alter", "in", "--set=dead_letter=in.dead")
-            link.await_problem("connection failed")
             with endpoint:
                 while statuses[0] != 200:
                     # A restart resets the pause, which would grow to 30 s. A kill

@@ -17,7 +17,7 @@ from world import World
 
 import kontiki
 
-# It drops a message after one attempt.
+# It delivers a message only once.
 LEASED_QUEUE = "last-attempt"
 
 

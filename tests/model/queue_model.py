@@ -7,7 +7,7 @@ from typing import Any, Literal
 from settings import Settings
 from values import Payload
 
-State = Literal["available", "leased", "scheduled"]
+State = Literal["available", "leased", "scheduled", "kept"]
 # An upper bound for the batch header, and for the key and headers of a message.
 OVERHEAD_BYTES = 1024
 
@@ -43,13 +43,15 @@ class Queue:
     settings: Settings
     dead_letters: "Queue | None" = None
     messages: list[Message] = field(default_factory=list)
+    # The failed messages that have no target, in the order of their offsets.
+    kept: list[Message] = field(default_factory=list)
     deduplicated: set[tuple[object, ...]] = field(default_factory=set)
     sns_topic: str | None = None
     # The messages that have left, by the total that counts them.
     totals: Counter[str] = field(default_factory=Counter)
 
     def remove(self, message: Message, total: str) -> None:
-        self.messages.remove(message)
+        (self.kept if message.state == "kept" else self.messages).remove(message)
         self.totals[total] += 1
 
     def has(self, setting: str) -> bool:
@@ -85,6 +87,8 @@ class Queue:
         return (
             displaced == self.displaced_by(new, OVERHEAD_BYTES)
             and self.fits([new], OVERHEAD_BYTES)
+            # This keeps the kept messages within their own limits.
+            and (not self.kept or self.fits([*self.kept, *self.messages, new], OVERHEAD_BYTES))
             and (displaced == [] or identity not in self.deduplicated)
         )
 
@@ -137,6 +141,16 @@ class Queue:
             moved.origin, moved.reason = self, reason
             self.dead_letters.messages.append(moved)
 
+    def fail(self, message: Message, reason: str) -> None:
+        """Dead-letters a message that a consumer has failed, or keeps it."""
+        if self.settings["dead_letter"] or self.settings["dead_letter_exchange"]:
+            self.dead_letter(message, reason)
+            return
+        self.messages.remove(message)
+        message.state, message.reason = "kept", reason
+        self.kept.append(message)
+        self.kept.sort(key=lambda it: int((it.id or "0").rpartition("-")[2], 16))
+
     def deliverable(self) -> list[Message]:
         """Returns the messages of which the next receive must return one."""
         if len(self.having("leased")) >= int(self.settings["in_flight_max"]):
@@ -157,18 +171,20 @@ class Queue:
 
     def settle(self, message: Message, action: str) -> None:
         message.state, message.lease = "available", None
-        if action == "fail" and message.failures is not None:
+        if action in ("fail", "reject") and message.failures is not None:
             message.failures += 1
         if action == "acknowledge":
             self.remove(message, "acknowledged")
         elif action == "reject":
+            self.fail(message, "rejected")
+        elif action == "discard":
             self.dead_letter(message, "rejected")
         elif self.is_exhausted(message):
-            self.dead_letter(message, "delivery_limit")
+            self.fail(message, "delivery_limit")
 
     def purge(self) -> None:
-        before = len(self.messages)
-        self.messages = self.having("leased")
+        before = len(self.messages) + len(self.kept)
+        self.messages, self.kept = self.having("leased"), []
         if self.settings["purge_scope"] == "all":
             self.messages, self.deduplicated = [], set()
         self.totals["purged"] += before - len(self.messages)
@@ -195,7 +211,7 @@ def is_predictable(queue: Queue) -> bool:
     if any(map(queue.is_exhausted, queue.having("available"))):
         return False
     return not queue.is_limited or (
-        queue.fits(queue.messages, OVERHEAD_BYTES)
+        queue.fits(queue.messages + queue.kept, OVERHEAD_BYTES)
         and settings["priority_max"] == "0"
         and settings["limit_scope"] == "stored"
         and (settings["length_counted"] == "all" or not queue.having("leased"))

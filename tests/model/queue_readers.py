@@ -101,8 +101,12 @@ def check_queue(world: World, model: Queue) -> None:
     """Compares browsing and depths, and adopts what the model has left open."""
 
     def compare() -> list[tuple[Message, Peeked]]:
-        pairs = pair_up(model, peek(world, model.name))
-        for message, peeked in pairs:
+        stored = peek(world, model.name)
+        pairs = pair_up(model, [it for it in stored if state_of(it) != "kept"])
+        kept = [it for it in stored if state_of(it) == "kept"]
+        ids = [it.message.message_id for it in kept]
+        equal("kept", f"the kept messages of {model.name}", ids, [it.id for it in model.kept])
+        for message, peeked in [*pairs, *zip(model.kept, kept, strict=True)]:
             check_message(model, message, peeked)
         request = queue_pb2.DescribeQueueRequest(queue=model.name)
         info = world.clients.call("Queue/DescribeQueue", request, queue_pb2.DescribeQueueResponse)
@@ -112,7 +116,8 @@ def check_queue(world: World, model: Queue) -> None:
         for total in ("acknowledged", "moved", "dropped", "purged"):
             counted = getattr(info, f"{total}_total")
             equal("balance", f"{total} in {model.name}", counted, model.totals[total])
-        accepted = len(pairs) + model.totals.total()
+        equal("depth", f"kept in {model.name}", info.kept, len(kept))
+        accepted = len(pairs) + len(kept) + model.totals.total()
         equal("balance", f"sent to {model.name}", info.sent_total, accepted)
         return pairs
 
@@ -310,7 +315,9 @@ def receive(world: World, queue: str, via: str, actions: list[str]) -> None:
             message = record_delivery(world, model, delivery, allowed)
             if (action := possible_action(model, via, action)) != "hold":
                 delivery.settle(action)
-                model.settle(message, action)
+                # AMQP's rejection follows RabbitMQ.
+                is_discard = action == "reject" and via.startswith("amqp")
+                model.settle(message, "discard" if is_discard else action)
                 if not via.startswith("grpc"):
                     message.failures = None
 
@@ -351,7 +358,7 @@ def settle_held(world: World, queue: str, action: str) -> None:
 @operation("queues", 1, lambda draw: {"queue": any_queue(draw)})
 def where_message(world: World, queue: str) -> None:
     model = get_queue(world, queue)
-    for message in model.messages[:1] + model.messages[-1:]:
+    for message in model.messages[:1] + model.messages[-1:] + model.kept[:1]:
         names = [message.id or ""] + [message.payload.uuid] * message.is_tracked
         for name in names:
             found = world.clients.native.where(name).messages

@@ -91,7 +91,7 @@ def alter_queue(world: World, queue: str, changes: Settings) -> None:
     changes = applicable(world, queue, changes)
     # One is immutable, and the docs do not say how the others affect stored messages.
     for name in ("fifo", "priority_max", "priority_min"):
-        if name == "fifo" or model.messages or model.settings["priority_max"] != "0":
+        if name == "fifo" or model.messages or model.kept or model.settings["priority_max"] != "0":
             changes.pop(name, None)
     changed = dataclasses.replace(model, settings=model.settings | changes)
     if changes and queue_model.is_valid(changed.settings):
@@ -103,7 +103,7 @@ def apply_settings(world: World, model: Queue, changes: Settings) -> None:
     request = queue_pb2.AlterQueueRequest(queue=model.name, set=changes)
     done = world.clients.call("Queue/AlterQueue", request, queue_pb2.AlterQueueResponse)
     if changes.get("track_ms") == "0":
-        for message in model.messages:
+        for message in model.messages + model.kept:
             message.is_tracked = False
     model.settings |= changes
     # The docs do not say whether an SNS topic's ids outlive a change of the scope.
@@ -280,7 +280,7 @@ def purge(world: World, queue: str) -> None:
     model = get_queue(world, queue)
     request = queue_pb2.PurgeQueueRequest(queue=model.name)
     done = world.clients.call("Queue/PurgeQueue", request, queue_pb2.PurgeQueueResponse)
-    before = len(model.messages)
+    before = len(model.messages) + len(model.kept)
     model.purge()
     model.sns_topic = None
     equal("purge", "the count", done.removed, before - len(model.messages))
@@ -289,8 +289,8 @@ def purge(world: World, queue: str) -> None:
 @operation("queues", 0.7, lambda draw: {"queue": any_queue(draw), "index": draw.one(0, 1, -1)})
 def delete_message(world: World, queue: str, index: int) -> None:
     model = get_queue(world, queue)
-    if model.messages:
-        message = model.messages[index % len(model.messages)]
+    if stored := model.messages + model.kept:
+        message = stored[index % len(stored)]
         model.remove(message, "purged")
         request = inspection_pb2.DeleteMessagesRequest(
             queue=model.name, message_ids=[message.id or ""]
@@ -311,7 +311,7 @@ def delete_message(world: World, queue: str, index: int) -> None:
 def redrive(world: World, to: str | None, label: str | None) -> None:
     source = get_queue(world, DEAD_LETTERS)
     arguments = ["queue", "redrive", source.name]
-    moved = source.having("available")
+    moved = source.having("available") + source.kept
     if label:
         header = f"headers.{values.KEY_HEADER}"
         arguments.append(f'--filter=has({header}) && {header} == "{label}"')
@@ -320,16 +320,19 @@ def redrive(world: World, to: str | None, label: str | None) -> None:
         arguments.append(f"--to={get_queue(world, to).name}")
     # An origin is a name, so it may have been created again since.
     by_name = {it.name: it for it in world.queues.values()}
-    moves = [
-        (it, world.queues[to] if to else by_name[it.origin.name if it.origin else ""])
-        for it in moved
-        if to or it.origin
-    ]
+
+    def target_of(it: Message) -> Queue:
+        if to:
+            return world.queues[to]
+        return source if it.state == "kept" else by_name[it.origin.name if it.origin else ""]
+
+    moves = [(it, target_of(it)) for it in moved if to or it.origin or it.state == "kept"]
     # A redrive waits for room in its target.
     if any(target.is_limited for _, target in moves):
         return
     world.cluster.command(*arguments)
     for it, target in moves:
         source.remove(it, "moved")
-        copy = Message(it.payload, it.label, f"redrive {it.group}", it.group)
+        copy = Message(it.payload, it.label, f"redrive {it.state} {it.group}", it.group)
+        copy.origin = it.origin if target is source else None
         target.messages.append(copy)

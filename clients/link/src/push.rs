@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use kontiki_client::{Client, v1};
+use kontiki_client::{Client, latest, v1};
 use tokio::sync::watch;
 
 pub(crate) use self::config::Section;
@@ -56,7 +56,6 @@ pub(crate) struct Push {
     concurrency: usize,
     rate: Option<RateLimit>,
     outage_max: Duration,
-    allows_drop: bool,
     pub behind_max: Duration,
 }
 
@@ -165,12 +164,15 @@ impl Push {
         if let Some(feed) = self.feed.as_ref().filter(|_| is_starting) {
             Box::pin(self.create_feed(feed)).await?;
         }
-        let settings = self.describe(&self.queue).await?.settings;
+        let request = latest::DescribeQueueRequest { queue: self.queue.clone() };
+        let latest::DescribeQueueResponse { settings, kept, .. } =
+            self.client.admin().latest().describe_queue(request).await?;
         let is_set = |name: &str| settings.get(name).is_some_and(|value| !value.is_empty());
-        if !self.allows_drop && !is_set("dead_letter") && !is_set("dead_letter_exchange") {
+        if kept.is_none() && !is_set("dead_letter") && !is_set("dead_letter_exchange") {
             return Err(Error::Conflict(format!(
-                "queue {0} has no dead-letter target, so a rejected message would be lost: run \
-                 `kontiki queue alter {0} --set dead_letter=QUEUE`, or set allow_drop = true",
+                "queue {0} has no dead-letter target, and this cluster would drop a rejected \
+                 message: finish its upgrade with `kontiki cluster raise-feature-level`, or run \
+                 `kontiki queue alter {0} --set dead_letter=QUEUE`",
                 self.queue
             )));
         }

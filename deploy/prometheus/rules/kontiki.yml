@@ -379,7 +379,7 @@ groups:
           ) > 0
             or max without (instance, pod) (kontiki_broker_queue_parked) > 0
             or max without (instance, pod, name, kind) (label_replace(
-              max_over_time(kontiki_broker_finding{kind="stuck"}[3m]),
+              max_over_time(kontiki_broker_finding{kind=~"stuck|kept"}[3m]),
               "queue", "$1", "name", "(.+)"
             ))
             or max without (instance, pod, name) (label_replace(

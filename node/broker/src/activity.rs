@@ -116,6 +116,8 @@ pub struct QueueStats {
     pub stuck: u64,
     /// Expired messages that a grace period keeps. They are in no other count.
     pub held: u64,
+    /// Dead letters that have no target. They are in no other count.
+    pub kept: u64,
     /// Bytes of the stored batches.
     pub bytes: u64,
     /// When the oldest message was stored, in milliseconds since 1970.

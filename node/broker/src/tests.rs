@@ -53,6 +53,7 @@ mod in_sync;
 mod incremental_backups;
 mod inspection;
 mod isolation;
+mod kept;
 mod last_backup;
 mod limits;
 mod log_lines;

@@ -249,6 +249,9 @@ impl FeatureLevel {
     pub const LOST_PASSWORDS: Self = Self(12);
     /// The feature level from which a feed's owner can change, also through a restore.
     pub const FEED_OWNERS: Self = Self(12);
+    /// The feature level from which a queue keeps the dead letters that have no target, and its
+    /// limits apply to those that wait for one.
+    pub const KEPT_MESSAGES: Self = Self(12);
     /// The newest level that this release supports.
     pub const NEWEST: Self = Self(12);
 

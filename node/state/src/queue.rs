@@ -21,10 +21,11 @@
 //! | leased (perhaps pinned), or awaiting redelivery | delivery page | yes |
 //! | in transit to another queue | message, outbox | - |
 //! | parked: the target queue does not accept it | message, parked (one per target) | - |
+//! | kept: a dead letter without a target (see [`Kept`]) | parked | - |
 //! | held: expired, but in a [grace period](crate::grace) | message | - |
 //! | settled ahead of the cursor | message | - |
 //!
-//! If the queue has a dead-letter queue, a history row records a message's failed deliveries. With
+//! If a message may become a dead letter, a history row records its failed deliveries. With
 //! fair delivery across message groups, a grouped message has a message row and a group row.
 //! Delivery may then skip a busy group, whose next message is remembered in memory (see the `fair`
 //! module). A queue with the setting `track_ms` also records every step of each message (see
@@ -59,6 +60,7 @@ mod fifo;
 mod gaps;
 mod history;
 mod hooks;
+mod kept;
 mod lease;
 mod load;
 mod machine;
@@ -88,6 +90,7 @@ pub use self::delivery::DeliveryState;
 pub use self::history::{
     ATTEMPTS_KEPT, ERROR_BYTES_MAX, FailedAttempt, FailureHistory, FailureKind,
 };
+pub use self::kept::Kept;
 pub use self::lease::{Acquire, Action, FailureReport, Settlement, StageSettle};
 pub use self::machine::Queues;
 pub use self::message::Message;

@@ -6,6 +6,7 @@ use minicbor::{Decode, Encode};
 
 mod breaker;
 mod classes;
+mod declaration;
 mod labels;
 mod level;
 mod scopes;
@@ -72,7 +73,7 @@ pub struct QueueSettings {
     /// Retention of deduplication ids, in milliseconds; 1 ms to 1 day.
     #[n(9)]
     pub deduplication_window_ms: i64,
-    /// Number of attempts before a message is dead-lettered, or dropped if there is no dead-letter
+    /// Number of attempts before a message is dead-lettered, or kept if there is no dead-letter
     /// queue; 0 = unlimited.
     #[n(10)]
     pub attempts_max: u32,

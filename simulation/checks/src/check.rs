@@ -251,6 +251,8 @@ pub struct Evidence {
     pub restore: Option<RestoreRecord>,
     /// The time from which the feature level makes releasing the last attempt end a message.
     pub last_release_counts_from: Ms,
+    /// The time from which the feature level makes a queue keep the messages that it has failed.
+    pub kept_messages_from: Ms,
     /// The time from which the feature level makes nodes store a retried publish once.
     pub idempotent_publish_from: Ms,
     /// The time from which the feature level makes consumers survive a leader change.

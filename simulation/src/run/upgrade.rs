@@ -97,6 +97,9 @@ impl Run {
         if level < FeatureLevel::STORED_CONSUMERS {
             self.evidence.stored_consumers_from = now;
         }
+        if level < FeatureLevel::KEPT_MESSAGES {
+            self.evidence.kept_messages_from = now;
+        }
         if level == FeatureLevel::NEWEST {
             return Ok(());
         }

@@ -40,8 +40,6 @@ pub(crate) struct Section {
     #[serde(default)]
     allow_private: bool,
     #[serde(default)]
-    allow_drop: bool,
-    #[serde(default)]
     allow_missed: u64,
 }
 
@@ -72,7 +70,6 @@ impl Section {
             concurrency: concurrency.unwrap_or(16) as usize,
             rate: rate.map(RateLimit::new),
             outage_max: outage_max.unwrap_or(Duration::from_secs(3_600)),
-            allows_drop: self.allow_drop,
             behind_max: loader.behind_max(&self.behind_max)?,
         })
     }

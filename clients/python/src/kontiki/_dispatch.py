@@ -32,7 +32,7 @@ SHUTDOWN_SECONDS = CLEANUP_SECONDS / 2
 
 
 class Reject(Exception):
-    """Raised by a handler to move its message to the dead-letter queue, or else drop it."""
+    """Raised by a handler to move its message to the dead-letter queue, or else to have it kept."""
 
 
 class Retry(Exception):
@@ -250,7 +250,7 @@ class BaseWorker(ABC):
             await (self._respond if self._replies else self._call_handler)(message)
         except Interrupted:
             if not message.settled:
-                # Counted as an attempt, it could be the last one, which drops the message.
+                # Counted as an attempt, it could be the last one, which ends the retries.
                 await self._calls.release(message, unattempted=True)
         except Reject as reason:
             if not message.settled:

@@ -116,7 +116,7 @@ class AsyncQueueCalls:
         await self._settle(message, "release", request)
 
     async def reject(self, message: Message, error: str = "") -> None:
-        """Moves a message to the dead-letter queue, or drops it if there is none."""
+        """Moves a message to the dead-letter queue, or keeps it if there is none."""
         request = pb.RejectRequest(
             queue=message.queue, receipts=[message.receipt], error=messages.error_text(error)
         )

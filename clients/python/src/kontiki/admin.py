@@ -42,6 +42,7 @@ class QueueInfo:
     Attributes:
         held: Expired messages that a grace period keeps after a restore. They are not delivered,
             and are in no other count.
+        kept: Dead letters that have no target. They are in no other count, and can be redriven.
     """
 
     name: str
@@ -52,6 +53,7 @@ class QueueInfo:
     scheduled: int
     consumers: int
     held: int = 0
+    kept: int = 0
 
 
 @dataclass(frozen=True)
@@ -131,7 +133,7 @@ class AsyncAdminCalls:
         q = await self._connection.call_async(
             "Queue/DescribeQueue", request, queue_pb2.DescribeQueueResponse, idempotent=True
         )
-        counts = (q.available, q.leased, q.scheduled, q.consumers, q.held)
+        counts = (q.available, q.leased, q.scheduled, q.consumers, q.held, q.kept)
         return QueueInfo(q.queue, q.queue_id, dict(q.settings), *counts)
 
     async def delete_queue(self, name: str, *, missing_ok: bool = False) -> None:

@@ -40,7 +40,7 @@ class TrackedMessage:
     """A message in one queue. A message that moves to another queue gets a new `id` there.
 
     Attributes:
-        state: "available", "scheduled", "leased", "moving" or "removed".
+        state: "available", "scheduled", "leased", "moving", "kept" or "removed".
         tracked: Whether `steps` is a recorded history. Otherwise it has only what the state shows.
         steps: Oldest first.
         steps_omitted: Number of steps that are left out of a long history.

@@ -162,7 +162,7 @@ class _BaseUnit(ABC):
         return self._settle(message, "release", queue_pb2.Settlement(release=action))
 
     def reject(self: U, message: Message, error: str = "") -> U:
-        """Moves a message to the dead-letter queue, or drops it if there is none."""
+        """Moves a message to the dead-letter queue, or keeps it if there is none."""
         action = queue_pb2.Settlement.Rejected(error=messages.error_text(error))
         return self._settle(message, "reject", queue_pb2.Settlement(reject=action))
 

@@ -140,7 +140,7 @@ impl Unit {
         self.settle(queue, receipt, Action::Release(released))
     }
 
-    /// Moves a received message to the dead-letter queue, or drops it if there is none. The unit
+    /// Moves a received message to the dead-letter queue, or keeps it if there is none. The unit
     /// fails with CONFLICT if the lease has ended.
     pub fn reject(&mut self, queue: &str, receipt: &str, failure: Failure) -> &mut Self {
         let Failure { class: error_class, error } = failure.sanitize();

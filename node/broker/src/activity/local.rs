@@ -234,6 +234,7 @@ fn queue_report(counts: &QueueCounts, outcomes: Outcomes) -> Queue {
         scheduled: counts.scheduled,
         moving: counts.moving,
         held: counts.held.unwrap_or(0),
+        kept: counts.kept.unwrap_or(0),
         oldest_ms: counts.oldest_ms,
         stored,
         delivered,

@@ -227,6 +227,7 @@ impl Sample {
             scheduled: queue.scheduled,
             moving: queue.moving,
             held: queue.held,
+            kept: queue.kept,
             stuck: if is_stalled { queue.moving } else { queue.parked },
             bytes: *bytes,
             oldest_ms: (queue.oldest_ms > 0).then_some(queue.oldest_ms),

@@ -43,11 +43,12 @@ impl VisibleActivity {
     /// Returns the symptoms of one of these queues.
     pub fn queue_symptoms(&self, queue: &QueueActivity) -> impl Iterator<Item = Symptom> + use<> {
         let dead = queue.dead_letters().filter(|count| queue.is_dead_letter && *count > 0);
-        let dropped = queue.outcomes.dropped;
+        let (dropped, kept) = (queue.outcomes.dropped, queue.stats.map_or(0, |it| it.kept));
         let all = [
             queue.stats.and_then(|stats| delivery(queue, &stats)),
             (dropped > 0).then(|| symptom(Kind::Dropping, dropped, Evidence::Dropped)),
             dead.map(|count| symptom(Kind::DeadLetters, count, Evidence::DeadLetters)),
+            (kept > 0).then(|| symptom(Kind::Kept, kept, Evidence::Kept)),
             self.transfer(queue),
         ];
         all.into_iter().flatten()

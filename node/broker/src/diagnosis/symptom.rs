@@ -23,8 +23,8 @@ kinds! {
     Failing "failing" Queue "failing" "Queues whose deliveries fail"
         "Check the log of each consumer: it may crash, lack a dependency, or exceed `lease_ms`.",
     Poison "poison" Queue "poison message" "Messages that always fail"
-        "Inspect the message, then fix the consumer or delete the message. With `attempts_max` \
-         and `dead_letter`, such messages are set aside.",
+        "Inspect the message, then fix the consumer or delete the message. With `attempts_max`, \
+         such messages are set aside.",
     HungConsumer "hung_consumer" Queue "hung consumer" "Hung consumers"
         "Restart the consumer, so that others get its messages. If jobs take this long, raise \
          `lease_ms`.",
@@ -44,9 +44,12 @@ kinds! {
          give the subscription a `RedrivePolicy`.",
     DeadLetters "dead_letters" Queue "dead letters" "Dead letters"
         "Inspect them to see why they failed. Fix the cause, then redrive or delete them.",
+    Kept "kept" Queue "kept messages" "Kept messages"
+        "Inspect them to see why they failed. Fix the cause, then run `kontiki queue redrive`, or \
+         delete them.",
     Stuck "stuck" Queue "transfer stuck" "Stuck dead letters"
-        "Create the dead-letter queue or exchange, make room in it, or correct the setting that \
-         names it.",
+        "Create the dead-letter queue or exchange, bind it, make room in it, or correct the \
+         setting that names it.",
     MissingTarget "missing_target" Queue "no dead-letter queue" "Missing dead-letter queues"
         "Create it, or change `dead_letter`.",
     GroupStopped "group_stopped" Group "no consumer" "Groups without a consumer"
@@ -135,6 +138,7 @@ pub(super) enum Evidence {
     Skipped,
     Unrouted,
     DeadLetters,
+    Kept,
     TargetMissing(String),
     TargetFull(String),
     Parked,
@@ -212,6 +216,7 @@ impl Symptom {
             Evidence::DeadLetters => {
                 format!("The queue has {}.", plural(self.count, "dead letter"))
             }
+            Evidence::Kept => format!("The queue keeps {messages} that it no longer delivers."),
             Evidence::TargetMissing(name) => {
                 format!("The dead-letter queue {name:?} does not exist.")
             }

@@ -182,7 +182,7 @@ async fn a_restore_recovers_records_offsets_and_leases() {
     assert_eq!(bodies(node, "jobs", 1).await, [vec![2]]);
     // The lease survives the restore, so its receipt is valid in the new cluster.
     node.reject("jobs", leased.receipt, "late").await;
-    node.until("jobs", |jobs| jobs.totals.dropped == 1).await;
+    node.until("jobs", |jobs| jobs.kept == 1).await;
 }
 
 fn rule(subject: RuleSubject, kind: access::Kind) -> Rule {

@@ -17,6 +17,8 @@ use crate::exchanges::{
 use crate::queues::{Action, Create, NewMessage, Receive, Settle};
 use crate::{Code, Error, Kind};
 
+const AMQP: (&str, &str) = ("label.amqp.declared", "{}");
+
 pub(super) async fn queue(node: &TestNode, name: &str, settings: &[(&str, &str)]) {
     let settings: BTreeMap<String, String> =
         settings.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
@@ -286,10 +288,10 @@ async fn dead_letters_go_to_every_queue_of_their_exchange_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn unroutable_dead_letters_are_dropped_and_counted() {
+async fn unroutable_dead_letters_of_an_amqp_queue_are_dropped_and_counted() {
     let node = node().await;
     let key = ("dead_letter_routing_key", "nothing");
-    queue(&node, "jobs", &[("dead_letter_exchange", "graveyard"), key]).await;
+    queue(&node, "jobs", &[("dead_letter_exchange", "graveyard"), key, AMQP]).await;
     publish(&node, "", vec![publication("jobs", "1")]).await;
     let (_, receipt) = receive(&node, "jobs", 1, 1_000).await.remove(0);
     node.session.settle("jobs", vec![reject(receipt)]).await.expect("reject succeeds");
@@ -313,9 +315,9 @@ async fn unroutable_dead_letters_are_dropped_and_counted() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn kept_dead_letters_are_counted_when_their_destination_is_unset() {
+async fn dead_letters_of_an_amqp_queue_are_dropped_when_their_destination_is_unset() {
     let node = node().await;
-    queue(&node, "jobs", &[("dead_letter_exchange", "graveyard")]).await;
+    queue(&node, "jobs", &[("dead_letter_exchange", "graveyard"), AMQP]).await;
     publish(&node, "", vec![publication("jobs", "1")]).await;
     let (_, receipt) = receive(&node, "jobs", 1, 1_000).await.remove(0);
     node.session.settle("jobs", vec![reject(receipt)]).await.expect("reject succeeds");

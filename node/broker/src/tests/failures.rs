@@ -173,7 +173,7 @@ async fn an_oversized_dead_letter_is_routed_by_the_headers_that_it_loses() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn pending_dead_letters_are_dropped_when_the_dead_letter_setting_is_removed() {
+async fn pending_dead_letters_are_kept_when_the_dead_letter_setting_is_removed() {
     let node = node().await;
     node.queue("jobs", &[("dead_letter", "nowhere")]).await;
     for _ in 0..3 {
@@ -184,5 +184,5 @@ async fn pending_dead_letters_are_dropped_when_the_dead_letter_setting_is_remove
     node.until("jobs", |jobs| jobs.moving == 3).await;
     let reset = vec!["dead_letter".to_owned()];
     node.session.alter_queue("jobs", BTreeMap::new(), reset, false).await.expect("alter succeeds");
-    node.until("jobs", |jobs| jobs.moving == 0 && jobs.totals.dropped == 3).await;
+    node.until("jobs", |jobs| jobs.moving == 0 && jobs.kept == 3).await;
 }

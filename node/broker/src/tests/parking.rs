@@ -144,14 +144,14 @@ async fn parked_dead_letters_follow_a_changed_dead_letter_setting() {
     node.until("free", |free| free.available == 4).await;
     node.until("jobs", |jobs| jobs.moving == 0 && jobs.totals.moved == 4).await;
     assert_eq!(bodies(&node.receive("full", 9, 0).await), ["occupied"]);
-    // A message that waits for room in the dead-letter queue is dropped when `dead_letter` is
+    // A message that waits for room in the dead-letter queue is kept when `dead_letter` is
     // unset.
     node.set("jobs", "dead_letter", "full").await;
     node.reject_sent("jobs", &["5"]).await;
     node.until("jobs", |jobs| jobs.moving == 1).await;
     let reset = vec!["dead_letter".to_owned()];
     node.session.alter_queue("jobs", BTreeMap::new(), reset, false).await.expect("alter succeeds");
-    node.until("jobs", |jobs| jobs.moving == 0 && jobs.totals.dropped == 1).await;
+    node.until("jobs", |jobs| jobs.moving == 0 && jobs.kept == 1).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -162,11 +162,13 @@ async fn a_purge_removes_the_dead_letters_of_a_missing_or_full_target() {
         let node = node().await;
         node.create_queue("full", &[("length_max", "1")]).await;
         node.send("full", vec![message("occupied")]).await;
-        node.create_queue("jobs", &[target, ("length_max", "1"), ("overflow", "dead-letter-head")])
-            .await;
+        node.create_queue("jobs", &[target, ("overflow", "dead-letter-head")]).await;
         for _ in 0..5 {
             publish(&node, "", vec![publication("jobs", "old"); 1_000]).await;
         }
+        // With the limit from the start, the waiting dead letters would refuse further messages.
+        node.set("jobs", "length_max", "1").await;
+        node.until("jobs", |it| it.moving == 4_999).await;
         assert_eq!(node.session.purge_queue("jobs").await, Ok(5_000), "{target:?}");
         node.until("jobs", |it| (it.moving, it.bytes, it.totals.purged) == (0, 0, 5_000)).await;
         node.reject_sent("jobs", &["new"]).await;

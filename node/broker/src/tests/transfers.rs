@@ -144,14 +144,14 @@ async fn priorities_survive_a_queue_without_priorities() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn dead_letter_cycles_without_a_rejection_are_dropped() {
+async fn dead_letter_cycles_without_a_rejection_end_in_kept_messages() {
     let node = node().await;
     node.create_queue("a", &[("time_to_live_ms", "20"), ("dead_letter", "b")]).await;
     node.create_queue("b", &[("time_to_live_ms", "20"), ("dead_letter", "a")]).await;
     node.send("a", vec![message("1", "", 0), message("2", "", 0)]).await;
-    node.until("b", |b| b.totals.dropped == 2).await;
+    node.until("b", |b| b.kept == 2).await;
     node.until("a", |a| a.available == 0 && a.moving == 0 && a.totals.sent == 2).await;
-    assert_eq!(node.metric("broker_queue_went_round_total"), 2);
+    assert_eq!(node.metric("broker_queue_went_round_total"), 0);
     assert_eq!(node.metric("broker_unroutable_dead_letters_total"), 0);
     // A message may go round a dead-letter cycle indefinitely if a consumer rejects it on the way.
     node.create_queue("jobs", &[("dead_letter", "retry")]).await;

@@ -89,7 +89,7 @@ pub enum QueueCommand {
     Ack(AckArgs),
     /// Release leased messages for redelivery
     Release(ReleaseArgs),
-    /// Reject messages: move them to the dead-letter queue, or drop them if there is none
+    /// Reject messages: move them to the dead-letter queue, or keep them if there is none
     Reject(RejectArgs),
     /// Extend the leases of received messages
     Extend(ExtendArgs),

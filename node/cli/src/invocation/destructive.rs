@@ -26,7 +26,7 @@ pub(super) const COMMANDS: &[(&str, &[&str], &str)] = &[
     ("queue purge", &[], "deletes the queue's messages"),
     ("queue receive", &["--ack"], "removes the messages that it prints"),
     ("queue redrive", &[], "moves messages out of the queue"),
-    ("queue reject", &[], "dead-letters or drops messages"),
+    ("queue reject", &[], "dead-letters messages"),
     ("role delete", &[], "deletes the role"),
     ("rule delete", &[], "changes who has access"),
     ("rule deny", &[], "revokes access"),

@@ -53,6 +53,7 @@ fn message_to_wire(message: TrackedMessage) -> v1::TrackedMessage {
         MessageState::Scheduled => v1::MessageState::Scheduled,
         MessageState::Leased => v1::MessageState::Leased,
         MessageState::Moving => v1::MessageState::Moving,
+        MessageState::Kept => v1::MessageState::Kept,
         MessageState::Removed => v1::MessageState::Removed,
     });
     wire.queue = message.queue;

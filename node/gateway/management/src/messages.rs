@@ -61,7 +61,7 @@ pub(crate) async fn get(host: &VirtualHost, name: &str, body: &Value) -> Result<
             Action::Release { delay_ms: None, failed: false }
         }
         "ack_requeue_false" => Action::Acknowledge,
-        "reject_requeue_false" => Action::Reject,
+        "reject_requeue_false" => Action::Discard,
         _ => {
             return Err(ApiError::bad_request(
                 "ackmode: expected {ack,reject}_requeue_{true,false}",

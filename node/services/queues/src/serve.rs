@@ -1,6 +1,7 @@
 //! Handles requests on a queue's leader: receive, peek, count messages, list redrives, and track
 //! which consumers are connected.
 
+mod kept;
 mod records;
 mod standing;
 
@@ -64,7 +65,7 @@ impl Queues {
             QueueRequest::Receive(asked) => {
                 reading.confirm_rejection(Box::pin(receive(self, reading, asked))).await
             }
-            QueueRequest::Peek(asked) => Box::pin(peek(reading, asked)).await,
+            QueueRequest::Peek(asked) => Box::pin(peek(self, reading, asked)).await,
             QueueRequest::Counts(ids) => counts(self, reading, &ids).await,
             QueueRequest::Redrives(queue) => redrives(reading, queue).await,
             QueueRequest::Leases(queue, leases) => check_leases(reading, queue, &leases).await,
@@ -359,7 +360,7 @@ async fn empty_response(reading: &ReadContext<'_>, until: Instant) -> Result<Rea
     Ok(Response::Received(Vec::new()).into())
 }
 
-async fn peek(reading: &ReadContext<'_>, peek: Peek) -> Result<ReadOutput, Error> {
+async fn peek(queues: &Queues, reading: &ReadContext<'_>, peek: Peek) -> Result<ReadOutput, Error> {
     let queue = PartitionId(peek.queue);
     let states = reading.states(&[peek.queue]).await?;
     let state = states.into_iter().next().ok_or_else(deleted_error)??;
@@ -376,6 +377,8 @@ async fn peek(reading: &ReadContext<'_>, peek: Peek) -> Result<ReadOutput, Error
         return Err(error);
     }
     let next = left.or(next);
+    let (messages, payloads) =
+        kept::with_headers(queues, reading, queue, messages, payloads).await?;
     Ok(ReadOutput { response: Response::Peeked { messages, next }, payloads })
 }
 
@@ -406,6 +409,7 @@ fn scan_messages(
                 MessageState::Leased(until) => (PeekedState::Leased, until),
                 MessageState::Scheduled(until) => (PeekedState::Scheduled, until),
                 MessageState::Moving => (PeekedState::Moving, 0),
+                MessageState::Kept => (PeekedState::Kept, 0),
             };
             found.push(DeliveredMessage {
                 offset,
@@ -517,6 +521,7 @@ fn count(
         scheduled: counts.scheduled,
         moving: counts.moving,
         held: Some(state.grace.held).filter(|held| *held > 0),
+        kept: Some(state.kept.messages).filter(|kept| *kept > 0),
         bytes: partition.bytes,
         oldest_ms: oldest.first().map_or(0, |batch| batch.row.append_time),
         end_offset: partition.log_end_offset.0,

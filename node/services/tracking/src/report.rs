@@ -77,6 +77,9 @@ pub enum MessageState {
     /// No longer in the queue.
     #[n(4)]
     Removed,
+    /// A dead letter without a target.
+    #[n(5)]
+    Kept,
 }
 
 /// A record of a topic, or an event.

@@ -225,6 +225,9 @@ pub struct QueueCounts {
     /// release.
     #[n(13)]
     pub held: Option<u64>,
+    /// The dead letters that have no target. `None` if there are none.
+    #[n(14)]
+    pub kept: Option<u64>,
 }
 
 /// The state of a queue's consumers.

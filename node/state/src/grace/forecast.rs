@@ -67,7 +67,10 @@ pub fn expiring(
         (Limit::Age.value((&state.settings, Some(&**settings))), own)
     };
     let by_age = aged_to(age_ms, |row| row.append_time)?.saturating_sub(queue.live_from(state).0);
-    Ok(queue.grace.held + by_age.max(own).min(queue.unsettled))
+    let retention_ms = Some(settings.retention_ms).filter(|it| *it != UNLIMITED);
+    let retained_to = aged_to(retention_ms, |row| row.append_time)?;
+    let kept = retained_to.saturating_sub(state.first_base_offset.0).min(queue.kept.messages);
+    Ok(queue.grace.held + kept + by_age.max(own).min(queue.unsettled))
 }
 
 fn events(index: EventIndex<'_>, until_ms: i64) -> Result<u64, Error> {

@@ -9,6 +9,7 @@ mod divert;
 mod enqueue;
 mod expiry;
 mod grace;
+mod keep;
 mod legacy_bytes;
 mod legacy_retention;
 mod limits;
@@ -256,6 +257,7 @@ impl<'a> QueueUpdate<'a> {
     /// Writes the queue's state to storage, and also its partition's state if that has changed.
     fn finish(mut self) {
         self.flush_tracking();
+        self.finish_kept();
         self.select_active(std::iter::empty());
         let Self { queue, partition, mut ctx, appended, batches, .. } = self;
         if queue.state.is_idle() {
@@ -265,7 +267,7 @@ impl<'a> QueueUpdate<'a> {
         if let Some(since_ms) = partition.draining_since_ms() {
             queue.state.due_ms.take_if(|due_ms| *due_ms > since_ms);
         }
-        if queue.state.unsettled == 0 {
+        if queue.state.unsettled + queue.state.kept.messages == 0 {
             queue.state.copied_ttl = None;
             queue.state.unordered = None;
             queue.state.reschedule_from = None;

@@ -435,7 +435,8 @@ pub enum Shared {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum DropReason {
-    /// An exchange routed the messages to no queue, or they are in a dead-letter cycle.
+    /// An exchange routed the messages to no queue, or they are in a dead-letter cycle. A native
+    /// queue [keeps](super::Kept) them instead.
     #[n(0)]
     Unroutable,
     /// The queue was purged. Requires the feature level `PURGE_DEAD_LETTERS`.

@@ -1,8 +1,7 @@
 //! The failure history of a message, which is attached when the message is dead-lettered.
 //!
-//! A history is kept only in queues that have a dead-letter queue, and only once a delivery of the
-//! message has failed. It is stored as one row of at most about 2.5 KiB, and is not cached in
-//! memory.
+//! A history is stored only if the message may become a dead letter, and only once a delivery has
+//! failed. It is one row of at most about 2.5 KiB, and is not cached in memory.
 
 use bytes::Bytes;
 use kontiki_storage::Error;

@@ -112,7 +112,9 @@ impl QueueHooks for Queues {
             for range in keys::rows_of(space, id) {
                 batch.delete_range(Family::State, range);
             }
-        } else if state.unsettled == 0 && state.message_rows == 0 && queue.resume_points.is_empty()
+        } else if state.unsettled + state.kept.messages == 0
+            && state.message_rows == 0
+            && queue.resume_points.is_empty()
         {
             batch.delete(Family::State, keys::queue(space, id));
             keys::lasting_rows_of(space, id)

@@ -73,7 +73,7 @@ pub struct StageSettle {
     #[cbor(n(0), with = "crate::codec::id")]
     pub queue: PartitionId,
     /// The leases, each at most once, and the action for each: [`Action::Acknowledge`],
-    /// [`Action::Release`] or [`Action::Reject`].
+    /// [`Action::Release`], [`Action::Reject`] or [`Action::Discard`].
     #[n(1)]
     pub settlements: Vec<Settlement>,
     /// Consumers' error reports, as in [`Command::Settle`](crate::queue::Command::Settle).
@@ -117,7 +117,7 @@ pub enum Action {
         #[n(1)]
         failed: bool,
     },
-    /// Dead-letters the message, or drops it if there is no dead-letter queue.
+    /// Dead-letters the message, or [keeps](super::Kept) it if there is no dead-letter queue.
     #[n(2)]
     Reject,
     /// Extends the lease.
@@ -153,4 +153,8 @@ pub enum Action {
     /// Requires the level [`REACQUIRED_LEASES`](crate::level::FeatureLevel::REACQUIRED_LEASES).
     #[n(8)]
     Abandon,
+    /// Like [`Action::Reject`], but drops the message if there is no dead-letter queue, as RabbitMQ
+    /// does. Requires the level [`KEPT_MESSAGES`](crate::level::FeatureLevel::KEPT_MESSAGES).
+    #[n(9)]
+    Discard,
 }

@@ -70,6 +70,9 @@ pub struct Message {
     /// failures. An expiry or a release without a failure is then the node's doing.
     #[cbor(n(14), with = "crate::codec::unset", has_nil)]
     pub is_renewed_delivery: bool,
+    /// Whether a redrive is moving this [kept](super::Kept) message to the end of its own queue.
+    #[cbor(n(15), with = "crate::codec::unset", has_nil)]
+    pub is_retried: bool,
 }
 
 /// The priority class (255 minus the priority) of messages without a priority. They are delivered
@@ -95,6 +98,7 @@ impl Message {
             interrupted: 0,
             own_expires_ms: None,
             is_renewed_delivery: false,
+            is_retried: false,
         }
     }
 }
@@ -199,6 +203,9 @@ pub struct ParkedRow {
     /// Set if the same message must also be moved to other target queues.
     #[n(2)]
     pub shared: Option<Shared>,
+    /// The message's size, if it [counts](super::Kept) toward the queue's limits.
+    #[n(3)]
+    pub size: Option<u64>,
 }
 
 impl ParkedRow {

@@ -20,6 +20,11 @@ use crate::partition::read::Batch;
 /// Placeholder target for dead letters that are set aside because their dead-letter queue or
 /// exchange does not exist.
 pub const MISSING_TARGET: PartitionId = PartitionId(0);
+/// Placeholder target for dead letters that wait because their exchange routes them to no queue.
+/// Unlike those for [`MISSING_TARGET`], they do not delay later dead letters.
+pub const NO_ROUTE: PartitionId = PartitionId(u64::MAX - 1);
+/// Placeholder target for [kept](super::Kept) messages, which no transfer retries.
+pub(super) const NO_TARGET: PartitionId = PartitionId(u64::MAX - 2);
 
 /// Returns the state of a queue.
 ///
@@ -158,7 +163,7 @@ pub fn parked_targets(
         let Some((row_key, _)) = rows.first() else { break };
         let short = || Error::corrupt_row(space.shard, "parked message", "its key is too short");
         let target = keys::target_of(row_key).ok_or_else(short)?;
-        found.push(target);
+        found.extend((target != NO_TARGET).then_some(target));
         range = keys::parked_after(space, queue, target);
     }
     Ok(found)
@@ -212,6 +217,22 @@ pub enum MessageState {
     Scheduled(i64),
     /// In transit to another queue.
     Moving,
+    /// [Kept](super::Kept) as a dead letter without a target.
+    Kept,
+}
+
+/// Returns why and since when a message is [kept](super::Kept), or `None` if it is not.
+///
+/// # Errors
+/// Fails on a storage error.
+pub fn kept(
+    view: &dyn View,
+    space: Space,
+    queue: PartitionId,
+    offset: Offset,
+) -> Result<Option<OutboxRow>, Error> {
+    let row = view.get(Family::State, &keys::parked(space, queue, NO_TARGET, offset.0))?;
+    row.map(|row| Ok(ParkedRow::decode(space.shard, &row)?.outgoing)).transpose()
 }
 
 /// Returns a message's state and metadata, or `None` if it is settled.
@@ -232,6 +253,11 @@ pub fn message_state(
             super::DeliveryState::Returned { due_ms: Some(due) } => MessageState::Scheduled(due),
         };
         return Ok(Some((message_state, delivery.message)));
+    }
+    if state.kept.messages > 0
+        && let Some(row) = kept(view, space, queue, offset)?
+    {
+        return Ok(Some((MessageState::Kept, row.message)));
     }
     if state.message_rows > 0
         && let Some(row) = view.get(Family::State, &keys::message(space, queue, offset))?

@@ -193,7 +193,7 @@ pub struct RedriveTask {
     /// The reason why the redrive failed.
     #[n(9)]
     pub failure: Option<String>,
-    /// Number of available and scheduled messages in the queue when the redrive started, if
+    /// Number of available, scheduled and kept messages in the queue when the redrive started, if
     /// recorded.
     #[n(10)]
     pub total: Option<u64>,
@@ -202,6 +202,9 @@ pub struct RedriveTask {
     /// [`REDRIVE_WAITS`](crate::level::FeatureLevel::REDRIVE_WAITS).
     #[n(11)]
     pub in_transfer: Option<u64>,
+    /// Whether the queue had [kept](super::Kept) messages when the redrive started.
+    #[cbor(n(13), with = "crate::codec::unset", has_nil)]
+    pub has_kept: bool,
 }
 
 impl RedriveSpec {

@@ -56,7 +56,7 @@ impl Limits {
 }
 
 /// A number of messages and their total size.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
 pub(super) struct Share {
     #[n(0)]
     pub messages: u64,
@@ -148,7 +148,9 @@ impl QueueState {
 
     /// Returns to the queue's settings once no spared message is left.
     pub(super) fn end_sparing(&mut self) {
-        self.spared.take_if(|it| it.stored.messages == 0 && self.grace.held == 0);
+        let has_kept = |end| self.kept.messages > 0 && self.kept.from[0] < end;
+        self.spared
+            .take_if(|it| it.stored.messages == 0 && self.grace.held == 0 && !has_kept(it.end));
     }
 
     /// Returns the spared messages, if the one at `offset` is among them.

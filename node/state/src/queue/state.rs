@@ -8,6 +8,7 @@ use kontiki_storage::id::{Offset, ShardId};
 use minicbor::{Decode, Encode};
 
 use super::consumers::ConsumerSummary;
+use super::kept::Kept;
 use super::message::LAST_CLASS;
 use super::spared::Spared;
 use crate::codec;
@@ -23,7 +24,7 @@ pub struct QueueState {
     /// its state in a separate row.
     #[cbor(n(0), with = "crate::codec::id")]
     pub cursor: Offset,
-    /// Number of unsettled messages, excluding those that are [held](GraceState::held).
+    /// Number of unsettled messages, excluding those that are [held](GraceState::held) or [`Kept`].
     #[n(1)]
     pub unsettled: u64,
     /// Number of leased messages.
@@ -164,6 +165,10 @@ pub struct QueueState {
     /// messages, so each message that is dropped behind them would otherwise leave a row.
     #[n(41)]
     pub passed: Option<(u64, u64)>,
+    /// The dead letters that stay in the queue. Requires the feature level
+    /// [`KEPT_MESSAGES`](FeatureLevel::KEPT_MESSAGES).
+    #[cbor(n(42), with = "crate::codec::unset", has_nil)]
+    pub kept: Kept,
 }
 
 /// The effects of a grace period on a queue.
@@ -332,16 +337,19 @@ impl QueueState {
     pub(super) fn is_idle(&self) -> bool {
         self.unsettled == 0
             && self.grace.held == 0
+            && self.kept.messages == 0
             && self.deduplication_ids == 0
             && self.tracking.oldest_removal_ms.is_none()
     }
 
-    /// Returns the offset of the oldest batch, ignoring those known to have only held messages.
+    /// Returns the offset of the oldest batch, ignoring those known to have only held or kept
+    /// messages.
     pub fn live_from(&self, partition: &PartitionState) -> Offset {
+        let first = partition.first_base_offset.max(Offset(self.kept.live_from));
         match (self.grace.held, self.unsettled) {
-            (0, _) => partition.first_base_offset,
+            (0, _) => first,
             (_, 0) => partition.log_end_offset,
-            _ => partition.first_base_offset.max(Offset(self.retained_to.max(self.expired_to))),
+            _ => first.max(Offset(self.retained_to.max(self.expired_to))),
         }
     }
 

@@ -7,7 +7,8 @@ use minicbor::{Decode, Encode};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, Encode, Decode)]
 #[error(
     "queue {queue} is full: it has {messages} messages and cannot accept {more} more (length_max \
-     is {limit}); retry after messages are consumed, or raise the limit"
+     is {limit}); retry after messages are consumed, redrive or purge kept ones, or raise the \
+     limit"
 )]
 pub struct QueueFull {
     /// The queue.
@@ -28,7 +29,8 @@ pub struct QueueFull {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, Encode, Decode)]
 #[error(
     "queue {queue} is full: it has {bytes} bytes and cannot accept {more} more (bytes_max is \
-     {limit}); retry after messages are consumed, or raise the limit"
+     {limit}); retry after messages are consumed, redrive or purge kept ones, or raise the \
+     limit"
 )]
 pub struct QueueBytesExceeded {
     /// The queue.

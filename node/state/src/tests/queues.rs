@@ -16,6 +16,7 @@ mod fence;
 mod frozen;
 mod generators;
 mod grace;
+mod kept;
 mod limits;
 mod model;
 mod overflow;

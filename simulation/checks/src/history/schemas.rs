@@ -121,6 +121,8 @@ pub struct Track {
     pub is_dead_letter: bool,
     /// Whether the message has left the queue.
     pub is_removed: bool,
+    /// Whether the queue keeps the message as a dead letter without a target.
+    pub is_kept: bool,
     /// Whether steps are omitted, because there are too many.
     pub is_shortened: bool,
     /// Oldest first.

@@ -41,6 +41,7 @@ pub(crate) fn track(message: &v1::TrackedMessage) -> Track {
         id: message.message_id.clone(),
         is_dead_letter: message.queue == DEAD_LETTERS,
         is_removed: message.state() == v1::MessageState::Removed,
+        is_kept: message.state() == v1::MessageState::Kept,
         is_shortened: message.steps_omitted > 0,
         steps: message.steps.iter().map(step).collect(),
     }

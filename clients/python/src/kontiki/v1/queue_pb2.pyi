@@ -176,7 +176,7 @@ class CreateQueueRequest(google.protobuf.message.Message):
                           with INVALID_ARGUMENT, stop a redrive, or pause a feed. Dead letters are
                           exempt. Requires the right to read the subject. Default: none.
       attempts_max        Maximum number of attempts. When the last one ends without an
-                          acknowledgement, the message moves to the dead-letter queue, or is dropped
+                          acknowledgement, the message moves to the dead-letter queue, or is kept
                           if there is none. 0: unlimited (the default).
       attempts_counted    deliveries (the default): every delivery counts, even if released as not
                           failed | failures: only failed deliveries count.
@@ -196,16 +196,15 @@ class CreateQueueRequest(google.protobuf.message.Message):
                           the class.
       dead_letter         Name of the dead-letter queue. While that queue does not exist, messages
                           for it are retained. If the setting is removed, messages being transferred
-                          are dropped. Dead letters keep their group and priority, and may exceed the
-                          target's message_bytes_max. To break cycles, a message is dropped if it
+                          are kept. Dead letters keep their group and priority, and may exceed the
+                          target's message_bytes_max. To break cycles, a message is kept if it
                           would return to a queue (see its kontiki.dlq.path header) without having
                           been rejected by a consumer or exhausted its attempts in between.
       dead_letter_exchange
                           Name of an exchange that routes dead letters, instead of a dead-letter
-                          queue. A dead letter goes once to each queue that it is routed to, and is
-                          dropped if there is none. While the exchange does not exist, dead letters
-                          are retained. They are not routed back to their own queue, unless
-                          rejected_may_return is true.
+                          queue. A dead letter goes once to each queue that it is routed to, and
+                          waits while there is none or the exchange does not exist. It is not routed
+                          back to its own queue, unless rejected_may_return is true.
       dead_letter_routing_key
                           Routing key for dead letters, replacing all of a message's keys; its
                           kontiki.cc header is renamed kontiki.dlq.original-cc. Default: the routing
@@ -459,6 +458,7 @@ class DescribeQueueResponse(google.protobuf.message.Message):
     COUNTED_BYTES_FIELD_NUMBER: builtins.int
     HELD_FIELD_NUMBER: builtins.int
     OWNER_FIELD_NUMBER: builtins.int
+    KEPT_FIELD_NUMBER: builtins.int
     queue: builtins.str
     queue_id: builtins.int
     settings_version: builtins.int
@@ -510,6 +510,11 @@ class DescribeQueueResponse(google.protobuf.message.Message):
     """The owner that a file of definitions has given it. Empty if it has none, or if the caller is
     not an administrator.
     """
+    kept: builtins.int
+    """Dead letters that have no target, such as rejected messages of a queue without dead_letter.
+    They are not delivered, and are in no other count of messages. Peek, Redrive, DeleteMessages
+    and PurgeQueue reach them. Absent if the cluster drops them, because its upgrade is unfinished.
+    """
     @property
     def settings(self) -> google.protobuf.internal.containers.ScalarMap[builtins.str, builtins.str]: ...
     def __init__(
@@ -541,13 +546,16 @@ class DescribeQueueResponse(google.protobuf.message.Message):
         counted_bytes: builtins.int | None = ...,
         held: builtins.int = ...,
         owner: builtins.str = ...,
+        kept: builtins.int | None = ...,
     ) -> None: ...
-    def HasField(self, field_name: typing.Literal["_counted_bytes", b"_counted_bytes", "_counted_messages", b"_counted_messages", "counted_bytes", b"counted_bytes", "counted_messages", b"counted_messages"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing.Literal["_counted_bytes", b"_counted_bytes", "_counted_messages", b"_counted_messages", "acknowledged_total", b"acknowledged_total", "active_consumer", b"active_consumer", "available", b"available", "breaker", b"breaker", "bytes", b"bytes", "consumers", b"consumers", "counted_bytes", b"counted_bytes", "counted_messages", b"counted_messages", "created_ms", b"created_ms", "delivered_total", b"delivered_total", "dropped_total", b"dropped_total", "duplicates_total", b"duplicates_total", "held", b"held", "leased", b"leased", "leases_ended_total", b"leases_ended_total", "moved_total", b"moved_total", "moving", b"moving", "oldest_ms", b"oldest_ms", "owner", b"owner", "purged_total", b"purged_total", "queue", b"queue", "queue_id", b"queue_id", "scheduled", b"scheduled", "sent_total", b"sent_total", "settings", b"settings", "settings_version", b"settings_version"]) -> None: ...
+    def HasField(self, field_name: typing.Literal["_counted_bytes", b"_counted_bytes", "_counted_messages", b"_counted_messages", "_kept", b"_kept", "counted_bytes", b"counted_bytes", "counted_messages", b"counted_messages", "kept", b"kept"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing.Literal["_counted_bytes", b"_counted_bytes", "_counted_messages", b"_counted_messages", "_kept", b"_kept", "acknowledged_total", b"acknowledged_total", "active_consumer", b"active_consumer", "available", b"available", "breaker", b"breaker", "bytes", b"bytes", "consumers", b"consumers", "counted_bytes", b"counted_bytes", "counted_messages", b"counted_messages", "created_ms", b"created_ms", "delivered_total", b"delivered_total", "dropped_total", b"dropped_total", "duplicates_total", b"duplicates_total", "held", b"held", "kept", b"kept", "leased", b"leased", "leases_ended_total", b"leases_ended_total", "moved_total", b"moved_total", "moving", b"moving", "oldest_ms", b"oldest_ms", "owner", b"owner", "purged_total", b"purged_total", "queue", b"queue", "queue_id", b"queue_id", "scheduled", b"scheduled", "sent_total", b"sent_total", "settings", b"settings", "settings_version", b"settings_version"]) -> None: ...
     @typing.overload
     def WhichOneof(self, oneof_group: typing.Literal["_counted_bytes", b"_counted_bytes"]) -> typing.Literal["counted_bytes"] | None: ...
     @typing.overload
     def WhichOneof(self, oneof_group: typing.Literal["_counted_messages", b"_counted_messages"]) -> typing.Literal["counted_messages"] | None: ...
+    @typing.overload
+    def WhichOneof(self, oneof_group: typing.Literal["_kept", b"_kept"]) -> typing.Literal["kept"] | None: ...
 
 global___DescribeQueueResponse = DescribeQueueResponse
 
@@ -617,12 +625,14 @@ class ListQueuesResponse(google.protobuf.message.Message):
         MOVING_FIELD_NUMBER: builtins.int
         CONSUMERS_FIELD_NUMBER: builtins.int
         HELD_FIELD_NUMBER: builtins.int
+        KEPT_FIELD_NUMBER: builtins.int
         available: builtins.int
         leased: builtins.int
         scheduled: builtins.int
         moving: builtins.int
         consumers: builtins.int
         held: builtins.int
+        kept: builtins.int
         def __init__(
             self,
             *,
@@ -632,8 +642,9 @@ class ListQueuesResponse(google.protobuf.message.Message):
             moving: builtins.int = ...,
             consumers: builtins.int = ...,
             held: builtins.int = ...,
+            kept: builtins.int = ...,
         ) -> None: ...
-        def ClearField(self, field_name: typing.Literal["available", b"available", "consumers", b"consumers", "held", b"held", "leased", b"leased", "moving", b"moving", "scheduled", b"scheduled"]) -> None: ...
+        def ClearField(self, field_name: typing.Literal["available", b"available", "consumers", b"consumers", "held", b"held", "kept", b"kept", "leased", b"leased", "moving", b"moving", "scheduled", b"scheduled"]) -> None: ...
 
     QUEUES_FIELD_NUMBER: builtins.int
     MORE_FIELD_NUMBER: builtins.int
@@ -1554,6 +1565,8 @@ class PeekResponse(google.protobuf.message.Message):
         """The message is scheduled for later delivery."""
         STANDING_MOVING: PeekResponse._Standing.ValueType  # 4
         """The message is being transferred to another queue."""
+        STANDING_KEPT: PeekResponse._Standing.ValueType  # 5
+        """The message is a dead letter without a target. It stays until it is redriven or deleted."""
 
     class Standing(_Standing, metaclass=_StandingEnumTypeWrapper): ...
     STANDING_UNSPECIFIED: PeekResponse.Standing.ValueType  # 0
@@ -1565,6 +1578,8 @@ class PeekResponse(google.protobuf.message.Message):
     """The message is scheduled for later delivery."""
     STANDING_MOVING: PeekResponse.Standing.ValueType  # 4
     """The message is being transferred to another queue."""
+    STANDING_KEPT: PeekResponse.Standing.ValueType  # 5
+    """The message is a dead letter without a target. It stays until it is redriven or deleted."""
 
     @typing.final
     class Peeked(google.protobuf.message.Message):

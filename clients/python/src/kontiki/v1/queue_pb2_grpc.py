@@ -10,7 +10,7 @@ class QueueStub(object):
 
     A received message is leased: no other consumer receives it until the lease expires. The consumer
     settles the message by acknowledging it (it is removed), releasing it (it is redelivered) or
-    rejecting it (it moves to the dead-letter queue, or is dropped if there is none). An expired
+    rejecting it (it moves to the dead-letter queue, or is kept if there is none). An expired
     lease counts as a failed delivery, and the message is redelivered. Any node can handle any call.
     """
 
@@ -132,7 +132,7 @@ class QueueServicer(object):
 
     A received message is leased: no other consumer receives it until the lease expires. The consumer
     settles the message by acknowledging it (it is removed), releasing it (it is redelivered) or
-    rejecting it (it moves to the dead-letter queue, or is dropped if there is none). An expired
+    rejecting it (it moves to the dead-letter queue, or is kept if there is none). An expired
     lease counts as a failed delivery, and the message is redelivered. Any node can handle any call.
     """
 
@@ -288,7 +288,7 @@ class QueueServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def Reject(self, request, context):
-        """Rejects messages: moves them to the dead-letter queue, or drops them if there is none.
+        """Rejects messages: moves them to the dead-letter queue, or keeps them if there is none.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -428,7 +428,7 @@ class Queue(object):
 
     A received message is leased: no other consumer receives it until the lease expires. The consumer
     settles the message by acknowledging it (it is removed), releasing it (it is redelivered) or
-    rejecting it (it moves to the dead-letter queue, or is dropped if there is none). An expired
+    rejecting it (it moves to the dead-letter queue, or is kept if there is none). An expired
     lease counts as a failed delivery, and the message is redelivered. Any node can handle any call.
     """
 

@@ -22,7 +22,7 @@ class QueueStub:
 
     A received message is leased: no other consumer receives it until the lease expires. The consumer
     settles the message by acknowledging it (it is removed), releasing it (it is redelivered) or
-    rejecting it (it moves to the dead-letter queue, or is dropped if there is none). An expired
+    rejecting it (it moves to the dead-letter queue, or is kept if there is none). An expired
     lease counts as a failed delivery, and the message is redelivered. Any node can handle any call.
     """
 
@@ -175,7 +175,7 @@ class QueueStub:
         kontiki.v1.queue_pb2.RejectRequest,
         kontiki.v1.queue_pb2.SettleResponse,
     ]
-    """Rejects messages: moves them to the dead-letter queue, or drops them if there is none."""
+    """Rejects messages: moves them to the dead-letter queue, or keeps them if there is none."""
 
     Extend: grpc.UnaryUnaryMultiCallable[
         kontiki.v1.queue_pb2.ExtendRequest,
@@ -194,7 +194,7 @@ class QueueAsyncStub:
 
     A received message is leased: no other consumer receives it until the lease expires. The consumer
     settles the message by acknowledging it (it is removed), releasing it (it is redelivered) or
-    rejecting it (it moves to the dead-letter queue, or is dropped if there is none). An expired
+    rejecting it (it moves to the dead-letter queue, or is kept if there is none). An expired
     lease counts as a failed delivery, and the message is redelivered. Any node can handle any call.
     """
 
@@ -346,7 +346,7 @@ class QueueAsyncStub:
         kontiki.v1.queue_pb2.RejectRequest,
         kontiki.v1.queue_pb2.SettleResponse,
     ]
-    """Rejects messages: moves them to the dead-letter queue, or drops them if there is none."""
+    """Rejects messages: moves them to the dead-letter queue, or keeps them if there is none."""
 
     Extend: grpc.aio.UnaryUnaryMultiCallable[
         kontiki.v1.queue_pb2.ExtendRequest,
@@ -365,7 +365,7 @@ class QueueServicer(metaclass=abc.ABCMeta):
 
     A received message is leased: no other consumer receives it until the lease expires. The consumer
     settles the message by acknowledging it (it is removed), releasing it (it is redelivered) or
-    rejecting it (it moves to the dead-letter queue, or is dropped if there is none). An expired
+    rejecting it (it moves to the dead-letter queue, or is kept if there is none). An expired
     lease counts as a failed delivery, and the message is redelivered. Any node can handle any call.
     """
 
@@ -555,7 +555,7 @@ class QueueServicer(metaclass=abc.ABCMeta):
         request: kontiki.v1.queue_pb2.RejectRequest,
         context: _ServicerContext,
     ) -> typing.Union[kontiki.v1.queue_pb2.SettleResponse, collections.abc.Awaitable[kontiki.v1.queue_pb2.SettleResponse]]:
-        """Rejects messages: moves them to the dead-letter queue, or drops them if there is none."""
+        """Rejects messages: moves them to the dead-letter queue, or keeps them if there is none."""
 
     @abc.abstractmethod
     def Extend(

@@ -33,6 +33,8 @@ class _MessageStateEnumTypeWrapper(google.protobuf.internal.enum_type_wrapper._E
     """It is being moved to another queue."""
     MESSAGE_STATE_REMOVED: _MessageState.ValueType  # 5
     """It has left the queue. The last step of a tracked message says how."""
+    MESSAGE_STATE_KEPT: _MessageState.ValueType  # 6
+    """It is a dead letter without a target, and stays until it is redriven or deleted."""
 
 class MessageState(_MessageState, metaclass=_MessageStateEnumTypeWrapper):
     """The state of a message in one queue."""
@@ -45,6 +47,8 @@ MESSAGE_STATE_MOVING: MessageState.ValueType  # 4
 """It is being moved to another queue."""
 MESSAGE_STATE_REMOVED: MessageState.ValueType  # 5
 """It has left the queue. The last step of a tracked message says how."""
+MESSAGE_STATE_KEPT: MessageState.ValueType  # 6
+"""It is a dead letter without a target, and stays until it is redriven or deleted."""
 global___MessageState = MessageState
 
 class _StepKind:

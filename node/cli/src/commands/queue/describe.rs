@@ -73,13 +73,14 @@ pub(super) async fn run(
     if is_terminal { print_settings(response.settings, all) } else { Ok(()) }
 }
 
-fn statistics(response: &v1::DescribeQueueResponse) -> [(&'static str, u64); 15] {
+fn statistics(response: &v1::DescribeQueueResponse) -> [(&'static str, u64); 16] {
     [
         ("available", response.available),
         ("leased", response.leased),
         ("scheduled", response.scheduled),
         ("moving", response.moving),
         ("held", response.held),
+        ("kept", response.kept()),
         ("bytes", response.bytes),
         ("sent_total", response.sent_total),
         ("delivered_total", response.delivered_total),

@@ -35,23 +35,27 @@ pub(super) async fn run(admin: &Admin, prefix: String, json: bool) -> Result<(),
                 "scheduled": known(|counts| counts.scheduled),
                 "moving": known(|counts| counts.moving),
                 "held": known(|counts| counts.held),
+                "kept": known(|counts| counts.kept),
                 "consumers": known(|counts| counts.consumers.into()),
             })
         });
         return output::json(&queues.collect());
     }
-    // Scripts read this table, so it has the last column only after a restore.
-    let has_held = queues.iter().any(|it| it.counts.is_some_and(|counts| counts.held > 0));
-    let columns = ["QUEUE", "AVAILABLE", "LEASED", "SCHEDULED", "MOVING", "CONSUMERS", "HELD"];
-    let columns = &columns[..columns.len() - usize::from(!has_held)];
+    // Scripts read this table, so it has the last two columns only while they are needed.
+    let unused =
+        |counts: Counts| if counts.kept > 0 { 0 } else { 1 + usize::from(counts.held == 0) };
+    let unused = queues.iter().filter_map(|it| it.counts.map(unused)).min().unwrap_or(2);
+    let columns =
+        ["QUEUE", "AVAILABLE", "LEASED", "SCHEDULED", "MOVING", "CONSUMERS", "HELD", "KEPT"];
+    let columns = &columns[..columns.len() - unused];
     let rows: Vec<_> = queues.iter().map(|it| row(it)[..columns.len()].to_vec()).collect();
     output::table(columns, &rows)
 }
 
 fn row(queue: &Queue) -> Vec<String> {
     let cells = queue.counts.map(|counts| {
-        let Counts { available, leased, scheduled, moving, consumers, held, .. } = counts;
-        [available, leased, scheduled, moving, consumers.into(), held]
+        let Counts { available, leased, scheduled, moving, consumers, held, kept, .. } = counts;
+        [available, leased, scheduled, moving, consumers.into(), held, kept]
             .map(|count| count.to_string())
     });
     let cells = cells.unwrap_or_else(|| std::array::from_fn(|_| "?".to_owned()));
@@ -65,8 +69,8 @@ mod tests {
     #[test]
     fn unknown_counts_are_shown_as_question_marks() {
         let queue = |counts| row(&Queue { queue: "q".to_owned(), queue_id: 1, counts });
-        assert_eq!(queue(None), ["q", "?", "?", "?", "?", "?", "?"]);
-        let counts = Counts { available: 3, consumers: 1, held: 2, ..Counts::default() };
-        assert_eq!(queue(Some(counts)), ["q", "3", "0", "0", "0", "1", "2"]);
+        assert_eq!(queue(None), ["q", "?", "?", "?", "?", "?", "?", "?"]);
+        let counts = Counts { available: 3, consumers: 1, held: 2, kept: 4, ..Counts::default() };
+        assert_eq!(queue(Some(counts)), ["q", "3", "0", "0", "0", "1", "2", "4"]);
     }
 }

@@ -1,5 +1,6 @@
 //! Prints received and peeked messages: as text with readable times, or as JSON.
 
+use kontiki_client::latest::peek_response::Standing;
 use kontiki_client::v1;
 use kontiki_text::escape;
 use serde_json::{Map, Value, json};
@@ -101,7 +102,7 @@ pub(super) fn peeked_json(page: &v1::PeekResponse) -> Value {
 }
 
 fn message_state(peeked: &v1::peek_response::Peeked) -> String {
-    let name = peeked.standing().as_str_name();
+    let name = Standing::try_from(peeked.standing).unwrap_or_default().as_str_name();
     name.strip_prefix("STANDING_").unwrap_or(name).to_lowercase()
 }
 

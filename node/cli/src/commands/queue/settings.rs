@@ -32,7 +32,7 @@ Settings (durations in milliseconds or with a unit: 30s, 7d; sizes in bytes or w
   deduplication_window_ms
                       time for which deduplication ids are retained (default 300000)
   schema_subject      refuse bodies that do not match this subject, see `kontiki schema`
-  attempts_max        attempts before a message is dead-lettered; 0: unlimited (default)
+  attempts_max        attempts before a message is dead-lettered or kept; 0: unlimited (default)
   attempts_counted    deliveries (default) | failures
   backoff_base_ms, backoff_factor, backoff_first_exponent, backoff_max_ms, backoff_jitter
                       redelivery delay after a failure (default: 100 ms, doubling up to 1 minute);

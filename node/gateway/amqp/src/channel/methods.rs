@@ -25,7 +25,7 @@ pub(super) type MethodResult = Result<Option<AMQPClass>, AmqpError>;
 pub(super) fn parse_ack(method: &AMQPClass) -> Option<ClientAck> {
     // As in RabbitMQ before 4.3, every requeue counts toward the delivery limit. This must agree
     // with the version that the handshake announces.
-    let negative_action = |is_requeue| if is_requeue { requeue(true) } else { Action::Reject };
+    let negative_action = |is_requeue| if is_requeue { requeue(true) } else { Action::Discard };
     let AMQPClass::Basic(method) = method else { return None };
     let (tag, multiple, action) = if let Basic::Ack(Ack { delivery_tag, multiple }) = *method {
         (delivery_tag, multiple, Action::Acknowledge)

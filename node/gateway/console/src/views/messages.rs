@@ -85,6 +85,7 @@ fn message_row(message: &TrackedMessage) -> MessageRow<'_> {
             MessageState::Scheduled => "scheduled",
             MessageState::Leased => "leased",
             MessageState::Moving => "moving",
+            MessageState::Kept => "kept",
             MessageState::Removed => "removed",
         },
         is_tracked: message.is_tracked,

@@ -1,8 +1,8 @@
 //! Queue administration: create, alter, list and describe. Settings are passed as strings, which
 //! the broker parses.
 
-use kontiki_broker::Error;
 use kontiki_broker::queues::{BreakerState, Counts, Create, Description, List, QueueListing};
+use kontiki_broker::{Error, FeatureLevel};
 use kontiki_proto::latest as v1;
 use kontiki_proto::latest::list_queues_response as wire;
 
@@ -46,6 +46,7 @@ pub(super) async fn describe_queue(
         scheduled,
         moving,
         held,
+        kept,
         bytes,
         oldest_ms,
         totals,
@@ -69,6 +70,7 @@ pub(super) async fn describe_queue(
         scheduled,
         moving,
         held,
+        kept: service.session.has_feature_level(FeatureLevel::KEPT_MESSAGES).then_some(kept),
         bytes,
         oldest_ms: oldest_ms.unwrap_or(0),
         sent_total: totals.sent,
@@ -100,8 +102,8 @@ pub(super) async fn list_queues(
     let v1::ListQueuesRequest { prefix, after, limit, counts } = request;
     let (queues, more) = service.session.list_queues(List { prefix, after, limit, counts }).await?;
     let counts = |counts: Counts| {
-        let Counts { available, leased, scheduled, moving, held, consumers } = counts;
-        wire::Counts { available, leased, scheduled, moving, held, consumers }
+        let Counts { available, leased, scheduled, moving, held, kept, consumers } = counts;
+        wire::Counts { available, leased, scheduled, moving, held, kept, consumers }
     };
     let queues = queues.into_iter().map(|listed| {
         let QueueListing { queue, queue_id, counts: known, trend: _, message_bytes: _ } = listed;

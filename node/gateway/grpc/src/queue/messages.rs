@@ -128,6 +128,7 @@ pub(crate) fn peeked_to_wire(page: PeekPage, skew_ms: i64) -> v1::PeekResponse {
             DeliveryState::Leased => v1::peek_response::Standing::Leased,
             DeliveryState::Scheduled => v1::peek_response::Standing::Scheduled,
             DeliveryState::Moving => v1::peek_response::Standing::Moving,
+            DeliveryState::Kept => v1::peek_response::Standing::Kept,
         };
         v1::peek_response::Peeked {
             message: Some(message_to_wire(message, skew_ms)),

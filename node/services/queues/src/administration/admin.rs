@@ -86,6 +86,8 @@ pub struct Description {
     pub moving: u64,
     /// Expired messages that a grace period keeps. They are in no other count.
     pub held: u64,
+    /// Dead letters that have no target. They are in no other count.
+    pub kept: u64,
     /// Bytes of the stored batches.
     pub bytes: u64,
     /// When the oldest message was stored, in milliseconds since 1970, if there is one.
@@ -268,6 +270,7 @@ impl Queues {
             scheduled: counts.scheduled,
             moving: counts.moving,
             held: counts.held.unwrap_or(0),
+            kept: counts.kept.unwrap_or(0),
             bytes: counts.bytes,
             oldest_ms: (counts.oldest_ms > 0).then_some(counts.oldest_ms),
             totals: Totals {
@@ -307,7 +310,7 @@ impl Queues {
             .map_err(|error| if error.kind == Kind::NotFound { unknown_queue(name) } else { error })
     }
 
-    /// Removes the currently available and scheduled messages, and the dead letters whose target is
+    /// Removes the available, scheduled and kept messages, and the dead letters whose target is
     /// missing or refuses them. Leased messages stay, unless `purge_scope` includes them. Returns
     /// the number removed. With `includes_read_ahead`, it also waits for the leased messages that
     /// gateways have buffered, and removes those they return.

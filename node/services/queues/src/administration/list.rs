@@ -71,6 +71,8 @@ pub struct Counts {
     pub moving: u64,
     /// Expired messages that a grace period keeps. They are in no other count.
     pub held: u64,
+    /// Dead letters that have no target. They are in no other count.
+    pub kept: u64,
     /// Consumers known to the leader.
     pub consumers: u32,
 }
@@ -170,7 +172,8 @@ fn listed(topic: &Topic) -> Option<(QueueListing, Option<PartitionPlacement>)> {
 }
 
 fn to_counts(counts: QueueCounts) -> Counts {
-    let QueueCounts { available, leased, scheduled, moving, held, consumers, .. } = counts;
+    let QueueCounts { available, leased, scheduled, moving, held, kept, consumers, .. } = counts;
     let consumers = consumers.map_or(0, |consumers| consumers.count);
-    Counts { available, leased, scheduled, moving, held: held.unwrap_or(0), consumers }
+    let (held, kept) = (held.unwrap_or(0), kept.unwrap_or(0));
+    Counts { available, leased, scheduled, moving, held, kept, consumers }
 }

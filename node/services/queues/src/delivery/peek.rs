@@ -23,6 +23,8 @@ pub enum DeliveryState {
     Scheduled,
     /// The message is being transferred to another queue.
     Moving,
+    /// The message is a dead letter without a target, and stays until it is redriven or deleted.
+    Kept,
 }
 
 impl DeliveryState {
@@ -33,6 +35,7 @@ impl DeliveryState {
             Self::Leased => 2,
             Self::Scheduled => 3,
             Self::Moving => 4,
+            Self::Kept => 5,
         }
     }
 
@@ -41,6 +44,7 @@ impl DeliveryState {
             2 => Self::Leased,
             3 => Self::Scheduled,
             4 => Self::Moving,
+            5 => Self::Kept,
             _ => Self::Available,
         }
     }

@@ -21,7 +21,7 @@ pub struct Deleted {
     pub skipped: u64,
 }
 
-/// Deletes available, scheduled and leased messages in one command. Repeating it is safe.
+/// Deletes available, scheduled, leased and kept messages in one command. Repeating it is safe.
 ///
 /// # Errors
 /// Unknown queue, a malformed id, too many or no ids, a feature level that is too low, or no leader

@@ -11,7 +11,7 @@ use kontiki_state::catalog::FeatureLevel;
 
 use crate::inspection::scanner::{PAGE_MESSAGES, Progress, QueueScan, Scanner};
 use crate::messages::envelope::{ORIGINAL_QUEUE, REASON};
-use crate::messages::origin::{ORIGIN, origin};
+use crate::messages::origin::{KEPT, ORIGIN, origin};
 use crate::{DeliveryState, Language, Message, Queues};
 
 /// Maximum number of groups in one page. A step ends before a message that would add another.
@@ -73,21 +73,30 @@ pub async fn summarize(
     if !request.filter.is_empty() && request.filter_kind.is_some_and(|it| it != Language::Cel) {
         return Err(Error::invalid("the filter of a summary", "an SNS policy", "a CEL expression"));
     }
-    let mut groups: BTreeMap<(String, String), MessageGroup> = BTreeMap::new();
+    let mut groups: BTreeMap<(String, String, bool), MessageGroup> = BTreeMap::new();
     let has_old_nodes = !node.supports(FeatureLevel::REDRIVE_WAITS);
-    let accept = |message: &Message, _: DeliveryState| {
-        let key =
-            (header(message, REASON), origin(&message.headers, &request.queue).unwrap_or_default());
+    let accept = |message: &Message, state: DeliveryState| {
+        let origin = origin(&message.headers, &request.queue).unwrap_or_default();
+        let key = (header(message, REASON), origin, state == DeliveryState::Kept);
         if groups.len() == GROUPS_MAX && !groups.contains_key(&key) {
             return false;
         }
-        let group = groups.entry(key).or_insert_with_key(|(reason, origin)| MessageGroup {
-            reason: reason.clone(),
-            origin: origin.clone(),
-            count: 0,
-            oldest_ms: message.sent_ms,
-            newest_ms: message.sent_ms,
-            filter: group_filter(&request.filter, reason, origin, has_old_nodes),
+        let group = groups.entry(key).or_insert_with_key(|(reason, origin, is_kept)| {
+            let mut filter = group_filter(&request.filter, reason, origin, has_old_nodes);
+            // A redriven message that awaits delivery has the same reason and origin as a kept one.
+            if *origin == request.queue {
+                let marker = condition(KEPT.as_bytes(), if *is_kept { "true" } else { "" });
+                filter = format!("{filter} && {marker}");
+            }
+            let (reason, origin, sent_ms) = (reason.clone(), origin.clone(), message.sent_ms);
+            MessageGroup {
+                reason,
+                origin,
+                count: 0,
+                oldest_ms: sent_ms,
+                newest_ms: sent_ms,
+                filter,
+            }
         });
         group.count += 1;
         group.oldest_ms = group.oldest_ms.min(message.sent_ms);

@@ -184,6 +184,7 @@ mod tests {
             interrupted: 0,
             own_expires_ms: None,
             is_renewed_delivery: false,
+            is_retried: false,
         };
         OutboxRow { offset: Offset(7), transfer, message, since_ms: 9_000 }
     }

@@ -16,14 +16,21 @@ use crate::messages::path::{CONSUMER_REASONS, Path};
 /// history, and only if it differs from [`ORIGINAL_QUEUE`].
 pub const ORIGIN: &str = "kontiki.dlq.origin";
 
+/// The header that marks a kept message when it is read. It is never stored.
+pub const KEPT: &str = "kontiki.dlq.kept";
+
 /// An exchange, and a routing key followed by the CC keys.
 type Route = (String, Vec<String>);
 
 /// Returns the queue to which a redrive returns a message of `queue`: the last other queue whose
 /// consumer failed it, or else the last other queue that dead-lettered it. Consumers come first,
-/// because delay and retry queues also dead-letter their messages.
+/// because delay and retry queues also dead-letter their messages. A kept message returns to
+/// `queue` itself.
 #[must_use]
 pub fn origin(headers: &[Header], queue: &str) -> Option<String> {
+    if text(headers, KEPT).is_some() {
+        return Some(queue.to_owned());
+    }
     let first = first_queue(headers)?;
     let Path(mut steps) = Path::of(headers);
     steps.retain(|step| step.queue != queue);

@@ -38,6 +38,7 @@ struct QueueSample {
     scheduled: u64,
     moving: u64,
     held: u64,
+    kept: u64,
     parked: u64,
     oldest_seconds: u64,
     consumers: u64,
@@ -48,7 +49,7 @@ struct QueueSample {
 
 type Column = (&'static str, &'static str, fn(&QueueSample) -> u64);
 
-const COLUMNS: [Column; 10] = [
+const COLUMNS: [Column; 11] = [
     ("broker_queue_available", "Messages available for delivery, by queue", |one| one.available),
     ("broker_queue_leased", "Messages leased to consumers, by queue", |one| one.leased),
     ("broker_queue_scheduled", "Scheduled messages, by queue", |one| one.scheduled),
@@ -58,6 +59,7 @@ const COLUMNS: [Column; 10] = [
         |one| one.moving,
     ),
     ("broker_queue_held", "Expired messages that a grace period keeps, by queue", |one| one.held),
+    ("broker_queue_kept", "Dead letters that have no target, by queue", |one| one.kept),
     (
         "broker_queue_parked",
         "Moving messages whose target is missing, full or unavailable, by source queue",
@@ -204,6 +206,7 @@ impl Gauges {
                 scheduled: counts.scheduled,
                 moving: counts.moving,
                 held: state.grace.held,
+                kept: state.kept.messages,
                 parked: state.parked,
                 oldest_seconds: u64::try_from(oldest_ms / 1_000).unwrap_or(0),
                 consumers: known.consumers.into(),
@@ -241,7 +244,7 @@ impl GaugeScan {
                 consumed_at.insert(queue, now);
             }
             let waiting = uncopied.get(&queue).map_or(0, |(records, _)| *records);
-            let length = state.unsettled + state.grace.held + waiting;
+            let length = state.unsettled + state.grace.held + state.kept.messages + waiting;
             (length > 0, consumed_at.get(&queue).copied(), length)
         };
         let mut lengths: HashMap<PartitionId, (ShardId, Rank)> = HashMap::new();

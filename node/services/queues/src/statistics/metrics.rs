@@ -119,7 +119,7 @@ impl QueueMetrics {
                     | Action::ChangeVisibility { timeout_ms: 0 },
                 ) => &mut released,
                 (_, Action::Release { failed: true, .. }) => &mut failed,
-                (_, Action::Reject) => &mut rejected,
+                (_, Action::Reject | Action::Discard) => &mut rejected,
                 (_, Action::Extend { .. } | Action::ChangeVisibility { .. }) => &mut extended,
                 // Messages that the node itself takes back are not counted, because no consumer
                 // processed them.

@@ -29,8 +29,8 @@ use kontiki_shards::{Code, Error, Kind, is_ready_leader};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::partition::moves::Stage;
 use kontiki_state::partition::read as partitions;
-pub(crate) use kontiki_state::queue::read::MISSING_TARGET;
 use kontiki_state::queue::read::{self as rows, OutboxRow};
+pub(crate) use kontiki_state::queue::read::{MISSING_TARGET, NO_ROUTE};
 use kontiki_state::queue::{
     Command, FailureHistory, Park, QueueSettings, RedriveSpec, Reply, Shared, Transfer,
 };
@@ -45,9 +45,6 @@ use crate::transfer::outbox::plan::DeadLetterHeaders;
 
 /// Maximum number of messages that one command moves to another queue.
 pub(crate) const TRANSFER_BATCH_MAX: usize = 256;
-/// Placeholder target for dead letters that are kept because their exchange routes them to no
-/// queue. Unlike those for [`MISSING_TARGET`], they do not delay later dead letters.
-pub(crate) const NO_ROUTE: PartitionId = PartitionId(u64::MAX - 1);
 
 /// The queue from which messages are moved, for example by dead-lettering.
 struct Source<'a> {
@@ -211,6 +208,15 @@ impl<'a> Source<'a> {
         })
     }
 
+    /// Whether the state machine keeps this queue's dead letters that have nowhere to go.
+    fn keeps_unroutable(&self, queues: &Queues) -> bool {
+        queues.node.supports(FeatureLevel::KEPT_MESSAGES) && self.is_live_native()
+    }
+
+    fn is_live_native(&self) -> bool {
+        !self.is_deleted && !self.settings.is_amqp()
+    }
+
     /// Fails from shortly before a move seals the queue. A transfer could then not be confirmed,
     /// and a topic would store the repeat.
     fn check_unsealed(&self) -> Result<(), Error> {
@@ -245,8 +251,8 @@ impl<'a> Source<'a> {
     ) -> Result<Option<MessageGroup<K>>, Error> {
         let (queue, (view, space)) = (self.queue, self.shard.view());
         let Some((head, kind)) = messages.first() else { return Ok(None) };
-        // A message without a destination cannot be moved. A periodic cleanup drops it, unless it
-        // is being kept for a later retry.
+        // A message without a destination cannot be moved. A tick keeps or drops it, unless it is
+        // parked.
         let Some(goal) = self.goal(&head.outgoing) else { return Ok(None) };
         let kind = *kind;
         let mut edits = BTreeMap::new();

@@ -228,7 +228,7 @@ impl MessageSelector<'_> {
                 return Ok(position);
             }
             position = offset.0 + 1;
-            if standing != DeliveryState::Available {
+            if !self.is_candidate(task, &message, standing) {
                 continue;
             }
             let matches = match self.matcher.matches(self.name, &message).await {
@@ -240,7 +240,7 @@ impl MessageSelector<'_> {
             self.counted.examined += 1;
             self.counted.filter_errors += u64::from(matches.is_none());
             if matches == Some(true)
-                && let Some((target, validated)) = self.target_of(&message)
+                && let Some((target, validated)) = self.target_of(&message, standing)
             {
                 if let Err(error) = self.check_schema(validated, &message) {
                     if self.counted.examined == 1 {
@@ -258,6 +258,15 @@ impl MessageSelector<'_> {
         Ok(next.map_or(task.end.0, |next| next.min(task.end.0)))
     }
 
+    /// Whether the redrive examines a message. One that returns a queue's kept messages leaves the
+    /// queue's ordinary work alone, and does not report it as stranded.
+    fn is_candidate(&self, task: &RedriveTask, message: &Message, state: DeliveryState) -> bool {
+        let is_work = || origin(&message.headers, self.name).is_none_or(|it| it == self.name);
+        state == DeliveryState::Kept
+            || state == DeliveryState::Available
+                && !(task.has_kept && self.spec.target.is_none() && is_work())
+    }
+
     /// Checks a message, with the redrive's header changes, against the schema of `validated`.
     fn check_schema(&mut self, validated: Option<TopicId>, message: &Message) -> Result<(), Error> {
         let RedriveSpec { set_headers, remove_headers, .. } = self.spec;
@@ -270,7 +279,11 @@ impl MessageSelector<'_> {
 
     /// Returns the queue to which a redrive should move a message, and its id if it requires a
     /// schema. Counts the message as `moved`, or as `stranded` if it cannot be moved.
-    fn target_of(&mut self, message: &Message) -> Option<(String, Option<TopicId>)> {
+    fn target_of(
+        &mut self,
+        message: &Message,
+        state: DeliveryState,
+    ) -> Option<(String, Option<TopicId>)> {
         // Skip a request/reply message whose sender has timed out: the reply would be discarded.
         if caller_deadline(&message.headers)
             .is_some_and(|until_ms| until_ms <= self.queues.node.wall_ms())
@@ -279,7 +292,8 @@ impl MessageSelector<'_> {
             return None;
         }
         let target = self.spec.target.clone().or_else(|| origin(&message.headers, self.name));
-        let target = target.filter(|name| name != self.name).and_then(|name| {
+        let is_kept = state == DeliveryState::Kept;
+        let target = target.filter(|name| is_kept || name != self.name).and_then(|name| {
             let (at, settings) = self.queues.queue(&name).ok()?;
             let validated = settings.schema_subject.as_ref().map(|_| at.topic);
             // Such a queue would drop the message on arrival, so waiting for room cannot help.

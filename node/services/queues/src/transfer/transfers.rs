@@ -284,6 +284,8 @@ struct TargetState {
     /// Number of messages to send to the target queue in the next attempt.
     batch_size: usize,
     pause: Duration,
+    /// The remaining passes over all dead letters without a route. Other retries read the oldest.
+    passes: u8,
 }
 
 impl ParkedTargets {
@@ -300,7 +302,7 @@ impl ParkedTargets {
             // Retry at once, because messages that had another target have not tried this one yet.
             due.insert((Instant::now(), target));
             let (sources, last) = (BTreeMap::new(), PartitionId(0));
-            TargetState { sources, last, batch_size: 1, pause: Duration::ZERO }
+            TargetState { sources, last, batch_size: 1, pause: Duration::ZERO, passes: 1 }
         });
         let is_new = !queue.sources.contains_key(&source);
         queue.sources.entry(source).or_insert(0);
@@ -310,6 +312,12 @@ impl ParkedTargets {
     /// Shortens the pause to the first one for the source queues that lacked a destination and now
     /// have one.
     fn reset_backoff(&mut self, has_destination: impl Fn(PartitionId) -> bool) {
+        for (_, queue) in
+            self.queues.iter_mut().filter(|(it, _)| it.1.is_some_and(&has_destination))
+        {
+            // A running pass may be beyond the dead letters that now have a route.
+            queue.passes = 1 + u8::from(queue.passes > 0);
+        }
         for (mut at, target) in std::mem::take(&mut self.due) {
             if target.1.is_some_and(&has_destination) {
                 let queue = self.queues.get_mut(&target).expect("every due target has an entry");
@@ -336,7 +344,8 @@ impl ParkedTargets {
         let behind = queue.sources.range(PartitionId(queue.last.0 + 1)..).next();
         let (source, number) = behind.or_else(|| queue.sources.first_key_value())?;
         queue.last = *source;
-        let from = ParkedCursor { target: target.0, number: *number, batch_size: queue.batch_size };
+        let (batch_size, has_new_routes) = (queue.batch_size, queue.passes > 0);
+        let from = ParkedCursor { target: target.0, number: *number, batch_size, has_new_routes };
         Some((target, *source, from))
     }
 
@@ -364,6 +373,10 @@ impl ParkedTargets {
             }
             Ok(None) => drop(queue.sources.remove(&source)),
             Err(()) => {
+                if target.0 == NO_ROUTE {
+                    queue.sources.insert(source, 0);
+                    queue.passes = queue.passes.saturating_sub(1);
+                }
                 queue.batch_size = 1;
                 queue.pause = self.backoff.after(queue.pause);
                 at += queue.pause;

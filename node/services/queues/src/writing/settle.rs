@@ -49,8 +49,10 @@ pub enum Action {
         /// Delay before redelivery; up to 7 days.
         delay_ms: i64,
     },
-    /// Dead-letters the message, or drops it if the queue has no dead-letter destination.
+    /// Dead-letters the message, or keeps it if the queue has no dead-letter destination.
     Reject,
+    /// Like [`Action::Reject`], but drops the message instead of keeping it, as RabbitMQ does.
+    Discard,
     /// Extends the lease.
     Extend {
         /// The new lease duration, counted from now; 1 ms to 7 days.
@@ -118,7 +120,7 @@ impl Queues {
         let (mut reasons, ids) = (Reasons::default(), self.ids(location.partition));
         let mut postponed = BTreeMap::<i64, Vec<(usize, Settlement)>>::new();
         for (at, settle) in settlements.iter().enumerate() {
-            let checked = parse(settle, name, location.partition, &ids);
+            let checked = parse(settle, name, location.partition, &ids).map(|it| self.at_level(it));
             // Add a placeholder result for each valid request. It is replaced below, once the queue
             // has applied the settlement.
             results.push(checked.map(|mut settlement| {
@@ -216,11 +218,22 @@ impl Queues {
         let (mut reasons, ids) = (Reasons::default(), self.ids(location.partition));
         let mut valid = Vec::with_capacity(settlements.len());
         for (at, settle) in settlements.iter().enumerate() {
-            let parsed = parse(settle, name, location.partition, &ids);
+            let parsed = parse(settle, name, location.partition, &ids).map(|it| self.at_level(it));
             valid.push(parsed.map_err(|error| error.about(format_args!("settlements[{at}]")))?);
             reasons.add(at, settle.cause.as_ref());
         }
         Ok((location, valid, reasons.all))
+    }
+
+    /// Older nodes cannot decode a discard, and their rejection has its effect.
+    fn at_level(&self, settlement: Settlement) -> Settlement {
+        let is_unknown = settlement.action == queue::Action::Discard
+            && !self.node.supports(FeatureLevel::KEPT_MESSAGES);
+        if is_unknown {
+            Settlement { action: queue::Action::Reject, ..settlement }
+        } else {
+            settlement
+        }
     }
 }
 
@@ -361,7 +374,7 @@ impl<'a> Reasons<'a> {
 fn check(action: Action, cause: Option<&FailureReason>) -> Result<queue::Action, Error> {
     if let Some(FailureReason { class, error }) = cause {
         match action {
-            Action::Reject | Action::Release { failed: true, .. } => {}
+            Action::Reject | Action::Discard | Action::Release { failed: true, .. } => {}
             Action::Release { failed: false, .. }
             | Action::Acknowledge
             | Action::Delete
@@ -393,6 +406,7 @@ fn check(action: Action, cause: Option<&FailureReason>) -> Result<queue::Action,
         Action::Release { delay_ms, failed } => queue::Action::Release { delay_ms, failed },
         Action::Return | Action::Postpone { .. } => queue::Action::Return,
         Action::Reject => queue::Action::Reject,
+        Action::Discard => queue::Action::Discard,
         Action::Extend { lease_ms } if !(1..=SPAN_MS_MAX).contains(&lease_ms) => {
             let expected = format!("1 to {SPAN_MS_MAX} (7 days)");
             return Err(Error::invalid("lease_ms", lease_ms, &expected));

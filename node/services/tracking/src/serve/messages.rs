@@ -158,6 +158,7 @@ impl Rows {
             Some(rows::MessageState::Scheduled(_)) => MessageState::Scheduled,
             Some(rows::MessageState::Leased(_)) => MessageState::Leased,
             Some(rows::MessageState::Moving) => MessageState::Moving,
+            Some(rows::MessageState::Kept) => MessageState::Kept,
             None => MessageState::Removed,
         };
         let failures = rows::history(view, space, queue, offset)?.unwrap_or_default();

@@ -313,7 +313,9 @@ impl<'a> Planner<'a> {
 /// Returns the action that a unit of work stages for a requested one.
 fn staged_action(action: Action) -> Result<Action, Error> {
     let name = match action {
-        Action::Acknowledge | Action::Release { .. } | Action::Reject => return Ok(action),
+        Action::Acknowledge | Action::Release { .. } | Action::Reject | Action::Discard => {
+            return Ok(action);
+        }
         // A unit always requires a current lease, or two consumers could both commit their output.
         Action::Delete => return Ok(Action::Acknowledge),
         Action::Extend { .. } | Action::ChangeVisibility { .. } => "extend",

@@ -102,6 +102,9 @@ fn store(
     let is_self_transfer = enqueue.origin.is_some_and(|origin| origin.queue == id);
     let has_sizes = machine.partitions.level() >= FeatureLevel::MESSAGE_LIMITS;
     let mut dropped_left = overflow::dropped_max(load);
+    if settings.is_limited() && !is_self_transfer {
+        QueueUpdate::of(machine, context.reborrow(), id)?.check_kept(fresh, load.bytes)?;
+    }
     if !has_sizes {
         if !is_self_transfer {
             overflow::check(machine, id, &settings, load)?;

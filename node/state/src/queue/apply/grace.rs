@@ -61,11 +61,16 @@ impl QueueUpdate<'_> {
 
     /// Counts a message again whose row as a held one was removed.
     pub(super) fn unhold(&mut self, next: &Detached) -> Result<(), Error> {
+        self.queue.state.grace.held -= 1;
+        self.count_again(next)
+    }
+
+    /// Counts a message that was held or kept as unsettled again.
+    pub(super) fn count_again(&mut self, next: &Detached) -> Result<(), Error> {
         let size = self.size(next)?;
         let state = &mut self.queue.state;
         state.bytes += size;
         state.unsettled += 1;
-        state.grace.held -= 1;
         if let Some(spared) = state.spared_at(next.offset) {
             spared.stored.add(size);
         }

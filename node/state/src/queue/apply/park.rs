@@ -58,6 +58,7 @@ fn repark(
     for (row_key, row) in rows {
         let parked = ParkedRow::decode(update.ctx.space.shard, &row)?;
         update.ctx.delete(row_key);
+        update.uncount(&parked);
         update.queue.state.parked -= 1;
         park_message(update, &park.targets, &parked.outgoing, (None, park.shared))?;
     }
@@ -72,7 +73,8 @@ fn park_message(
 ) -> Result<(), Error> {
     let (space, id) = (update.ctx.space, update.ctx.id);
     let shared = if targets.len() > 1 { Some(Shared::Yes) } else { shared };
-    let row = ParkedRow { outgoing: outgoing.clone(), sequence, shared }.encode();
+    let size = update.count_waiting(targets, outgoing)?;
+    let row = ParkedRow { outgoing: outgoing.clone(), sequence, shared, size }.encode();
     for target in targets {
         let number = update.queue.state.parked_next;
         update.queue.state.parked_next += 1;
@@ -120,10 +122,11 @@ pub(super) fn complete(
 ) -> Result<u64, Error> {
     let numbers = parked.first..through.saturating_add(1);
     let range = keys::parked_for(update.ctx.space, update.ctx.id, parked.target, numbers);
-    let (mut left, mut redriven) = (0, 0);
+    let (mut left, mut redriven, mut retried) = (0, 0, 0);
     for (row_key, row) in update.ctx.scan(range, LIST_MAX)? {
         let parked = ParkedRow::decode(update.ctx.space.shard, &row)?;
         update.ctx.delete(row_key);
+        update.uncount(&parked);
         let offset = parked.outgoing.offset;
         if update_extra_targets(update, offset, |extra_targets| extra_targets.saturating_sub(1))?
             == 0
@@ -131,10 +134,13 @@ pub(super) fn complete(
             update.queue.state.parked -= 1;
             transferred::finish_transfer(update, &parked.outgoing, dropped)?;
             left += 1;
-            redriven += u64::from(redrive::owns(update, &parked.outgoing.transfer));
+            let count =
+                if parked.outgoing.message.is_retried { &mut retried } else { &mut redriven };
+            *count += u64::from(redrive::owns(update, &parked.outgoing.transfer));
         }
     }
     let is_returned = parked.target == update.ctx.id;
     redrive::end_transfers(update, redriven, is_returned)?;
+    redrive::end_transfers(update, retried, false)?;
     Ok(left)
 }

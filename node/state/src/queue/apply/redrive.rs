@@ -15,6 +15,7 @@ use crate::name::validate_queue_name;
 use crate::overlay;
 use crate::queue::machine::Machine;
 use crate::queue::redrive::limits;
+use crate::queue::search::Detached;
 use crate::queue::{
     QueueState, RedriveProgress, RedriveSpec, RedriveStatus, RedriveStep, RedriveTask, Reply,
     Transfer,
@@ -49,7 +50,8 @@ pub(super) fn start(
     let waits = update.ctx.level >= FeatureLevel::REDRIVE_WAITS;
     let before = spec.before.filter(|_| waits).unwrap_or(u64::MAX);
     let end = update.partition.log_end_offset.min(Offset(before));
-    let empty = update.queue.state.unsettled == 0;
+    let kept = update.queue.state.kept.messages;
+    let empty = update.queue.state.unsettled + kept == 0;
     let counts = update.queue.state.counts();
     let task = RedriveTask {
         spec: spec.clone(),
@@ -63,8 +65,9 @@ pub(super) fn start(
         outbox_end: update.queue.state.outbox_next,
         failure: None,
         total: (update.ctx.level >= FeatureLevel::SQS_AMQP)
-            .then_some(counts.available + counts.scheduled),
+            .then_some(counts.available + counts.scheduled + kept),
         in_transfer: waits.then_some(0),
+        has_kept: kept > 0,
     };
     let number = update.queue.redrives.last().map_or(1, |last| last + 1);
     let number = number.max(era(&mut update)?.0);
@@ -133,7 +136,7 @@ pub(super) fn step(
     if !task.spec.dry_run {
         for group in moves {
             for offset in &group.offsets {
-                let Some(next) = divert::detach_unleased(&mut update, *offset)? else { continue };
+                let Some(next) = detach(&mut update, &task.spec, *offset)? else { continue };
                 if mutant::is(Mutant::QueueRedriveDrops) && offset.0 % 5 == 2 {
                     update.discard(next, "")?;
                     continue;
@@ -166,6 +169,19 @@ pub(super) fn step(
     }
     task.finish_if_done();
     Ok(save(update, *redrive, &task))
+}
+
+/// Takes a selected message out of the queue, unless it is leased or gone.
+fn detach(
+    update: &mut QueueUpdate<'_>,
+    spec: &RedriveSpec,
+    offset: Offset,
+) -> Result<Option<Detached>, Error> {
+    let Some(mut next) = update.detach_kept(offset)? else {
+        return divert::detach_unleased(update, offset);
+    };
+    next.message.is_retried = spec.target.is_none();
+    Ok(Some(next))
 }
 
 /// Whether a transfer belongs to the queue's active redrive.

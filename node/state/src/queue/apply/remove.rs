@@ -2,7 +2,7 @@
 
 use kontiki_storage::id::{Offset, PartitionId};
 
-use super::{QueueUpdate, divert};
+use super::QueueUpdate;
 use crate::apply::{ApplyError, Context};
 use crate::queue::Reply;
 use crate::queue::machine::Machine;
@@ -25,7 +25,7 @@ pub(super) fn apply(
             // The transaction's commit must find its lease.
             Some(true) => None,
             Some(false) => Some(update.detach_delivery(offset)?),
-            None => divert::detach_unleased(&mut update, offset)?,
+            None => update.detach_stored(offset)?,
         };
         let Some(next) = detached else { continue };
         update.settle(&next, &NewStep { reason: REASON, ..NewStep::of(StepKind::Purged) })?;

@@ -86,6 +86,7 @@ pub(super) fn check(
             | Action::Release { .. }
             | Action::Acknowledge
             | Action::Reject
+            | Action::Discard
             | Action::Return
             | Action::Abandon
             | Action::Delete
@@ -132,7 +133,7 @@ fn check_reasons(settlements: &[Settlement], reasons: &[FailureReport]) -> Resul
         let to = first.saturating_add(*count);
         let covered = settlements.get(*first as usize..to as usize).unwrap_or_default();
         let failed = covered.iter().all(|settlement| match settlement.action {
-            Action::Reject | Action::Release { failed: true, .. } => true,
+            Action::Reject | Action::Discard | Action::Release { failed: true, .. } => true,
             Action::Release { failed: false, .. }
             | Action::Acknowledge
             | Action::Extend { .. }
@@ -209,7 +210,7 @@ fn settle(
             release(update, (offset, lease), end, delay_ms)?;
         }
         Action::Return | Action::Abandon => return_undelivered(update, offset, None)?,
-        Action::Reject => reject(update, offset, reason)?,
+        Action::Reject | Action::Discard => reject(update, settlement, reason)?,
         Action::ChangeVisibility { timeout_ms: 0 } => {
             release(update, (offset, lease), DeliveryEnd::Released, Some(0))?;
         }
@@ -255,14 +256,17 @@ fn affected_lease(
 
 fn reject(
     update: &mut QueueUpdate<'_>,
-    offset: Offset,
+    settlement: &Settlement,
     reason: Option<&FailureReport>,
 ) -> Result<(), Error> {
-    let mut next = update.detach_delivery(offset)?;
+    let mut next = update.detach_delivery(settlement.offset)?;
     let failure = Failure { kind: FailureKind::Rejected, reason };
     update.track_end(&mut next, DeliveryEnd::Failed(failure));
     update.record_failure(&mut next, failure)?;
     update.queue.state.totals.failed += 1;
+    if settlement.action == Action::Discard && !update.settings.has_dead_letter() {
+        return update.discard(next, Transfer::Rejected.reason());
+    }
     update.dispose(next, Transfer::Rejected)
 }
 
@@ -332,7 +336,7 @@ fn delete(update: &mut QueueUpdate<'_>, offset: Offset) -> Result<SettleOutcome,
     let next = if leased {
         Some(update.detach_delivery(offset)?)
     } else {
-        divert::detach_unleased(update, offset)?
+        update.detach_stored(offset)?
     };
     if let Some(next) = next {
         acknowledge(update, &next, leased_ms)?;

@@ -21,6 +21,10 @@ pub(super) fn apply(
     let Enqueue { queue, payload, header, .. } = *enqueue;
     machine.partitions.live(queue)?.kind.queue().ok_or(Rejection::NotAQueue(queue))?;
     sizes::check(machine.partitions.level(), enqueue)?;
+    // The sender was refused, so it still has these messages.
+    if QueueUpdate::of(machine, context.reborrow(), queue)?.has_kept_excess() {
+        return Ok(Reply::Diverted { messages: 0 });
+    }
     let append = Append { partition: queue, payload, header, leader_term: None };
     let AppendCheck::New(mut new) =
         append::check(machine.partitions, &mut context, &append, AppendSource::Producer)?

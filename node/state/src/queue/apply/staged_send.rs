@@ -55,6 +55,7 @@ impl Queues {
         // Reserve for duplicates too, because their deduplication window may end before the commit.
         let duplicates = BTreeMap::new();
         let arrivals = incoming_messages(enqueue, &duplicates);
+        update.check_kept(enqueue.header.record_count.into(), enqueue.header.bytes)?;
         if update.settings.may_reject() {
             limits::check(&update, arrivals.clone(), false)?;
         }

@@ -89,7 +89,7 @@ fn check(stage: &StageSettle) -> Result<(), Rejection> {
     let mut listed = BTreeSet::new();
     for Settlement { offset, lease, action } in &stage.settlements {
         match action {
-            Action::Acknowledge | Action::Release { .. } | Action::Reject => {}
+            Action::Acknowledge | Action::Release { .. } | Action::Reject | Action::Discard => {}
             Action::Extend { .. }
             | Action::ChangeVisibility { .. }
             | Action::Return

@@ -7,7 +7,7 @@ use kontiki_storage::key::{self, queue as keys};
 
 use super::delivery_end::{DeliveryEnd, Failure};
 use super::{
-    QueueUpdate, deduplication, expiry, grace, legacy_retention, limits, overflow, track,
+    QueueUpdate, deduplication, expiry, grace, keep, legacy_retention, limits, overflow, track,
     transferred,
 };
 use crate::apply::{ApplyError, Context};
@@ -58,13 +58,14 @@ pub(super) fn apply(
         more.then_some(update.ctx.stamp.time_ms)
     };
     let more_abandoned = transferred::drop_orphans(&mut update, &mut left)?;
+    let kept_ms = keep::review(&mut update, &mut left)?;
     deduplication::remove_expired(&mut update, &mut left)?;
     track::remove_expired(&mut update, &mut left)?;
     let due = match next_due(&mut update)? {
         _ if more_abandoned => Some(update.ctx.stamp.time_ms),
         due => due.into_iter().chain(trim_ms).chain(track::next_due(&update)).min(),
     };
-    let due = due.into_iter().chain(grace::next_due(&update)).min();
+    let due = due.into_iter().chain(grace::next_due(&update)).chain(kept_ms).min();
     update.queue.state.due_ms = due;
     let more = due.is_some_and(|due| due <= update.ctx.stamp.time_ms);
     update.finish();

@@ -1,7 +1,7 @@
 //! Removes messages from their source queue once they have been moved to another queue.
 
 use kontiki_storage::Error;
-use kontiki_storage::id::PartitionId;
+use kontiki_storage::id::{Offset, PartitionId};
 use kontiki_storage::key::queue as keys;
 
 use super::{LIST_MAX, QueueUpdate, park, redrive};
@@ -56,8 +56,8 @@ pub(super) fn orphans_max() -> u32 {
     u32::try_from(LIST_MAX).expect("LIST_MAX fits in u32")
 }
 
-/// If the queue no longer has a dead-letter queue or exchange, drops the dead letters that were
-/// waiting to be moved there. Returns whether more remain.
+/// If the queue no longer has a dead-letter queue or exchange, keeps or drops the dead letters that
+/// were waiting to be moved there. Returns whether more remain.
 pub(super) fn drop_orphans(update: &mut QueueUpdate<'_>, left: &mut u32) -> Result<bool, Error> {
     if update.settings.has_dead_letter() {
         return Ok(false);
@@ -96,17 +96,26 @@ pub(super) fn pop_outbox(update: &mut QueueUpdate<'_>, sequence: u64) -> Result<
     Ok(outgoing)
 }
 
-/// Settles a message in its source queue after it was moved to another queue or dropped.
+/// Takes a message whose transfer has ended out of the queue.
+pub(super) fn detach(update: &mut QueueUpdate<'_>, offset: Offset) -> Result<Detached, Error> {
+    let row = search::read_row(&mut update.ctx, offset)?;
+    let row = row.ok_or_else(|| update.ctx.corrupt("outbox", "a message row is missing"))?;
+    search::remove_row(update.queue, &mut update.ctx, offset, &row);
+    Ok(Detached { offset, message: row.message, base: None })
+}
+
+/// Settles a message in its source queue after it was moved to another queue or dropped. A dead
+/// letter that has nowhere to go may be kept instead.
 pub(super) fn finish_transfer(
     update: &mut QueueUpdate<'_>,
     outgoing: &OutboxRow,
     dropped: Option<DropReason>,
 ) -> Result<(), Error> {
-    let offset = outgoing.offset;
-    let row = search::read_row(&mut update.ctx, offset)?;
-    let row = row.ok_or_else(|| update.ctx.corrupt("outbox", "a message row is missing"))?;
-    search::remove_row(update.queue, &mut update.ctx, offset, &row);
-    let next = Detached { offset, message: row.message, base: None };
+    let next = detach(update, outgoing.offset)?;
+    if dropped == Some(DropReason::Unroutable) && update.keeps_unroutable(&next, &outgoing.transfer)
+    {
+        return update.keep(&next, outgoing.transfer.clone(), outgoing.since_ms);
+    }
     let is_lost = outgoing.transfer == Transfer::Expired && dropped == Some(DropReason::Unroutable);
     if is_lost && update.grace_of(&next).is_some() {
         update.hold(&next);

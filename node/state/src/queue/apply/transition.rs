@@ -17,11 +17,11 @@ use crate::queue::history::FailureHistory;
 use crate::queue::message::{Location, MessageRow, OutboxRow};
 use crate::queue::search::{self, Detached};
 use crate::queue::tracking::page::NewStep;
-use crate::queue::{AttemptCounter, Message, Retry, Transfer, batches, fair, fifo};
+use crate::queue::{AttemptCounter, FailureKind, Message, Retry, Transfer, batches, fair, fifo};
 use crate::settings::UNLIMITED;
 
 /// The reason in the history of a message that exceeded the queue's retention.
-const RETENTION: &str = "retention";
+pub(super) const RETENTION: &str = "retention";
 
 impl QueueUpdate<'_> {
     /// Removes a message for good, for example after an acknowledgment, and subtracts its size from
@@ -44,17 +44,22 @@ impl QueueUpdate<'_> {
             self.ctx.delete(keys::history(self.ctx.space, self.ctx.id, offset));
         }
         self.settle_in_batch(next.base.unwrap_or(offset), 1)?;
+        self.end_delivery(offset);
+        Ok(())
+    }
+
+    /// Makes sure that a detached message is never delivered again.
+    pub(super) fn end_delivery(&mut self, offset: Offset) {
         self.queue.state.unsettled -= 1;
         self.queue.state.pass(offset);
         if self.queue.state.is_queued(offset) {
             let row = MessageRow { message: Message::plain(), location: Location::Settled };
             search::insert_row(self.queue, &mut self.ctx, offset, &row);
         }
-        Ok(())
     }
 
-    /// Moves a message to another queue, such as the dead-letter queue, or drops it if there is no
-    /// target.
+    /// Moves a message to another queue, such as the dead-letter queue. Without a target, keeps it
+    /// if a consumer has failed it, and otherwise drops it.
     pub(super) fn dispose(&mut self, next: Detached, transfer: Transfer) -> Result<(), Error> {
         let exhausted = matches!(transfer, Transfer::AttemptsExhausted);
         let moves = transfer.explicit_target().is_some()
@@ -65,6 +70,10 @@ impl QueueUpdate<'_> {
             self.release_bytes(&next)?;
             self.track_move(next.offset, &transfer);
             self.push_to_outbox(next, transfer);
+            self.unblock(next.message.group)
+        } else if !self.settings.has_dead_letter() && self.is_kept_failure(&next, &transfer) {
+            self.release_bytes(&next)?;
+            self.keep(&next, transfer, self.ctx.stamp.time_ms)?;
             self.unblock(next.message.group)
         } else {
             self.discard(next, transfer.reason())
@@ -192,7 +201,7 @@ impl QueueUpdate<'_> {
         Ok(next)
     }
 
-    /// Requeues, dead-letters or drops a message whose delivery ended without an acknowledgment.
+    /// Requeues or disposes of a message whose delivery ended without an acknowledgment.
     pub(super) fn requeue_or_dispose(
         &mut self,
         mut next: Detached,
@@ -308,12 +317,17 @@ impl QueueUpdate<'_> {
             AttemptCounter::Acquired => message.acquired.saturating_sub(message.interrupted.into()),
             AttemptCounter::Failed => message.failed,
         };
-        let spared = self.queue.state.spared.as_ref().filter(|it| offset.0 < it.end);
-        let attempts_max = spared.map_or(self.settings.attempts_max, |it| it.attempts_max);
+        let attempts_max = self.attempts_max(*offset);
         attempts_max > 0 && attempts >= attempts_max
     }
 
-    /// Counts a failed delivery of a message. If the queue dead-letters messages, also stores the
+    /// Returns the `attempts_max` of the message at `offset`, which may be spared.
+    pub(super) fn attempts_max(&self, offset: Offset) -> u32 {
+        let spared = self.queue.state.spared.as_ref().filter(|it| offset.0 < it.end);
+        spared.map_or(self.settings.attempts_max, |it| it.attempts_max)
+    }
+
+    /// Counts a failed delivery of a message. If it may become a dead letter, also stores the
     /// details of the failure.
     pub(super) fn record_failure(
         &mut self,
@@ -321,7 +335,10 @@ impl QueueUpdate<'_> {
         failure: Failure<'_>,
     ) -> Result<(), Error> {
         next.message.failed = next.message.failed.saturating_add(1);
-        if !self.settings.has_dead_letter() {
+        let may_be_last = failure.kind == FailureKind::Rejected
+            || self.settings.attempts_max > 0
+            || !self.settings.backoff_classes.is_empty();
+        if !(self.settings.has_dead_letter() || may_be_last && self.can_keep()) {
             return Ok(());
         }
         let key = keys::history(self.ctx.space, self.ctx.id, next.offset);

@@ -7,7 +7,7 @@ use crate::queue::read::MessageState;
 const RELEASE: Action = Action::Release { delay_ms: None, failed: false };
 
 impl Fixture {
-    /// Whether `allowed` accepts each unsettled message, apart from those being moved.
+    /// Whether `allowed` accepts each unsettled message, apart from those being moved or kept.
     pub(super) fn holds_only(&mut self, allowed: impl Fn(Offset) -> bool) -> bool {
         let (state, space) = (self.state(), self.shard.space);
         self.shard.write();
@@ -16,7 +16,8 @@ impl Fixture {
         let offsets = batches.iter().flat_map(|batch| batch.base_offset.0..batch.next_offset().0);
         offsets.map(Offset).all(|offset| {
             let found = read::message_state(rows, space, QUEUE, &state, offset).unwrap();
-            matches!(found, None | Some((MessageState::Moving, _))) || allowed(offset)
+            matches!(found, None | Some((MessageState::Moving | MessageState::Kept, _)))
+                || allowed(offset)
         })
     }
 

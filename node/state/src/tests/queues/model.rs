@@ -16,7 +16,7 @@ use crate::queue::read::{self, MessageState};
 use crate::queue::{
     Action, Attributes, Command, Counts, Grant, LengthCounted, Overflow, Park, ParkedRange,
     PurgeScope, QueueSettings, RedriveMove, RedriveProgress, RedriveSpec, RedriveStep, Reply,
-    SettleOutcome,
+    SettleOutcome, Totals,
 };
 use crate::settings::UNLIMITED;
 
@@ -198,7 +198,7 @@ fn apply_step(fixture: &mut Fixture, model: &mut Model, step: &Step) {
             });
             let failed = match action {
                 Action::Release { failed, .. } => *failed,
-                Action::Reject => true,
+                Action::Reject | Action::Discard => true,
                 Action::Acknowledge
                 | Action::Extend { .. }
                 | Action::ChangeVisibility { .. }
@@ -333,7 +333,9 @@ fn check_rejection(fixture: &mut Fixture, settings: &QueueSettings, rejection: &
         }
         _ => panic!("{rejection}"),
     };
-    let expected = settings.overflow == Overflow::Reject || all_leased;
+    // Only `drop-head` may drop kept messages to make room.
+    let is_kept = state.kept.messages > 0 && settings.overflow != Overflow::DropHead;
+    let expected = settings.overflow == Overflow::Reject || all_leased || is_kept;
     assert!(expected, "the queue could have freed capacity: {rejection}, {state:?}");
 }
 
@@ -371,9 +373,14 @@ fn check(fixture: &mut Fixture, model: &Model) {
     let removed = totals.acknowledged + totals.dropped + totals.moved + totals.purged;
     assert_eq!(
         totals.enqueued,
-        state.unsettled + removed,
+        state.unsettled + state.kept.messages + removed,
         "messages are lost or duplicated: {state:?}"
     );
+    if fixture.shard.machine.partitions().unwrap().level() >= FeatureLevel::KEPT_MESSAGES {
+        let mut drops = Totals::DROP_REASONS.into_iter().zip(totals.dropped_by);
+        let is_failure = |reason| ["rejected", "delivery_limit", "unroutable"].contains(&reason);
+        assert_eq!(drops.find(|(reason, count)| is_failure(*reason) && *count > 0), None);
+    }
     assert_eq!(totals.acknowledged, model.settled.len() as u64);
     assert_eq!(totals.enqueued, model.sent.len() as u64);
 }
@@ -383,7 +390,7 @@ fn count_states(fixture: &mut Fixture) -> Counts {
     let (state, space) = (fixture.state(), fixture.shard.space);
     fixture.shard.write();
     let rows = &fixture.shard.rows;
-    let mut counts = Counts::default();
+    let (mut counts, mut kept) = (Counts::default(), 0);
     for batch in read::batches(rows, space, QUEUE, Offset(0), 1_000).unwrap() {
         for offset in (batch.base_offset.0..batch.next_offset().0).map(Offset) {
             match read::message_state(rows, space, QUEUE, &state, offset).unwrap() {
@@ -392,9 +399,11 @@ fn count_states(fixture: &mut Fixture) -> Counts {
                 Some((MessageState::Leased(_), _)) => counts.leased += 1,
                 Some((MessageState::Scheduled(_), _)) => counts.scheduled += 1,
                 Some((MessageState::Moving, _)) => counts.moving += 1,
+                Some((MessageState::Kept, _)) => kept += 1,
             }
         }
     }
+    assert_eq!(kept, state.kept.messages);
     counts
 }
 
@@ -429,6 +438,11 @@ fn drain(fixture: &mut Fixture, model: &mut Model) {
         let transferred = Command::Transferred { queue: QUEUE, through, dropped, parked };
         let reply = fixture.apply(transferred, &[]).unwrap();
         assert!(matches!(reply, Reply::Transferred { .. }), "{reply:?}");
+    }
+    let purge = Command::Purge { queue: QUEUE, before: Offset(u64::MAX), limit: 10_000 };
+    let kept = fixture.state().kept.messages;
+    if kept > 0 {
+        assert_eq!(fixture.apply(purge, &[]), Ok(Reply::Purged { removed: kept, more: false }));
     }
     // Receive once more, so that the queue skips past its last settled messages. Nothing is
     // delivered.

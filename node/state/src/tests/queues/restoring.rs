@@ -115,7 +115,7 @@ fn an_interrupted_lease_uses_up_no_attempt_however_it_ends() {
             end(&mut fixture, &grant, action.filter(|_| round < 5));
         }
         assert_eq!(lease_one(&mut fixture, is_sqs), None, "an ordinary lease counts");
-        assert_eq!(fixture.state().totals.dropped, 1);
+        assert_eq!(fixture.state().kept.messages, 1);
     }
 }
 
@@ -131,8 +131,8 @@ fn a_consumer_that_outlives_a_restore_still_decides_its_messages() {
     fixture.fail(&grants[2], "class", "error");
     end(&mut fixture, &grants[3], None);
     assert_eq!(fixture.offsets(4), [3]);
-    let totals = fixture.state().totals;
-    assert_eq!((totals.acknowledged, totals.dropped), (1, 2));
+    let state = fixture.state();
+    assert_eq!((state.totals.acknowledged, state.kept.messages), (1, 2));
 }
 
 #[test]

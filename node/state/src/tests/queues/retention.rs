@@ -187,7 +187,7 @@ fn a_retention_set_later_applies_to_existing_messages() {
 }
 
 #[test]
-fn removing_the_dead_letter_queue_drops_pending_dead_letters() {
+fn removing_the_dead_letter_queue_keeps_pending_dead_letters() {
     let mut fixture = Fixture::new(one_second_retention());
     fixture.create(PartitionId(8), QueueSettings::default());
     fixture.send(5);
@@ -201,17 +201,17 @@ fn removing_the_dead_letter_queue_drops_pending_dead_letters() {
     assert!(fixture.state().due_ms.is_some(), "no tick is scheduled");
     while fixture.tick() {}
     let state = fixture.state();
-    assert_eq!((state.moving(), state.totals.dropped, state.totals.moved), (1, 3, 0), "{state:?}");
+    assert_eq!((state.moving(), state.kept.messages, state.totals.moved), (1, 3, 0), "{state:?}");
     let transferred =
         Command::Transferred { queue: QUEUE, through: 3, dropped: None, parked: None };
     let reply = fixture.apply(transferred, &[]).unwrap();
     assert_eq!(reply, Reply::Transferred { removed: 1 });
     assert_eq!((fixture.state().unsettled, fixture.state().totals.moved), (1, 1));
-    assert_eq!(fixture.history(0), None);
+    assert!(fixture.history(0).is_some(), "a kept message shows why it failed");
 }
 
 #[test]
-fn dead_letters_behind_a_transfer_are_dropped_after_it() {
+fn dead_letters_behind_a_transfer_are_kept_after_it() {
     let mut fixture = Fixture::new(one_second_retention());
     fixture.send(3);
     let (offsets, target) = (vec![Offset(0)], "other".to_owned());
@@ -226,7 +226,7 @@ fn dead_letters_behind_a_transfer_are_dropped_after_it() {
         .apply(Command::Transferred { queue: QUEUE, through: 0, dropped: None, parked: None }, &[])
         .unwrap();
     let state = fixture.state();
-    assert_eq!((state.unsettled, state.totals.moved, state.totals.dropped), (0, 1, 2), "{state:?}");
+    assert_eq!((state.unsettled, state.totals.moved, state.kept.messages), (0, 1, 2), "{state:?}");
 }
 
 #[test]

@@ -278,12 +278,12 @@ fn a_message_with_several_targets_is_removed_when_all_have_it() {
         |through, dropped| Command::Transferred { queue: QUEUE, through, dropped, parked: None };
     fixture.apply(transferred(1, None), &[]).unwrap();
     fixture.apply(transferred(2, Some(DropReason::Unroutable)), &[]).unwrap();
-    let totals = fixture.state().totals;
-    assert_eq!((totals.moved, totals.dropped), (2, 1));
+    assert_eq!((fixture.state().totals.moved, fixture.state().kept.messages), (2, 1));
     for queue in [DEAD, other] {
         let queues = fixture.shard.machine.queues().unwrap();
         assert_eq!(queues.get(queue).unwrap().unsettled, 2);
     }
+    fixture.apply(Command::Purge { queue: QUEUE, before: Offset(3), limit: 100 }, &[]).unwrap();
     assert_eq!((fixture.state().unsettled, fixture.batches()), (0, 0));
 }
 
@@ -302,8 +302,7 @@ fn only_failures_count_as_attempts_if_so_configured() {
     }
     let grants = fixture.receive(1);
     fixture.settle(&grants[0], FAIL);
-    assert_eq!(fixture.state().totals.dropped, 1);
-    assert_eq!(fixture.state().unsettled, 0);
+    assert_eq!((fixture.state().kept.messages, fixture.state().unsettled), (1, 0));
 }
 
 #[test]

@@ -337,7 +337,7 @@ fn an_available_message_is_delivered_even_above_a_lowered_attempt_limit() {
         assert_eq!(fixture.state().counts().available, 1, "a return is not an attempt");
         let grants = fixture.receive(1);
         fixture.settle(&grants[0], FAIL);
-        assert_eq!((fixture.state().unsettled, fixture.state().totals.dropped), (0, 1));
+        assert_eq!((fixture.state().unsettled, fixture.state().kept.messages), (0, 1));
     }
 }
 

@@ -177,7 +177,7 @@ fn writes_after_the_abort_are_refused_and_the_stable_offset_reaches_the_end() {
         Err(Refused::NotInTransaction(LOG, producer).into())
     );
     assert_eq!(fixture.log(LOG).last_stable_offset(), fixture.log(LOG).log_end_offset);
-    assert_eq!(fixture.visible(LOG), []);
+    assert_eq!(fixture.visible(LOG), [0_u32; 0]);
 }
 
 #[test]
@@ -265,7 +265,7 @@ fn a_producer_raises_its_own_epoch_once_however_often_it_retries() {
     for spare in [11, 11, 12] {
         assert_eq!(fixture.producer(init(NAME, Some(old), spare)), identity(10, 1));
     }
-    assert_eq!(fixture.visible(LOG), []);
+    assert_eq!(fixture.visible(LOG), [0_u32; 0]);
     assert_eq!(fixture.producer(init("expired", Some(old), 13)), identity(13, 0));
     assert_eq!(fixture.producer(init("expired", Some(old), 14)), identity(13, 0));
 }

@@ -1,6 +1,6 @@
 //! The history of a message agrees with what its sender and consumers saw.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::ops::{entries, violation};
 use crate::check::{Check, Evidence, Violation};
@@ -10,7 +10,8 @@ use crate::history::schemas::{SchemasCall as Call, SchemasResponse as Response, 
 pub const TRACKING_COMPLETE: Check = Check {
     name: "tracking_complete",
     guarantee: "a message's history has every acknowledged send, delivery and settlement in a \
-                possible order, and continues in the dead-letter queue",
+                possible order, and continues in the dead-letter queue, which keeps what is \
+                rejected there",
     run,
 };
 
@@ -24,6 +25,12 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
         _ => None,
     });
     let settled: BTreeMap<_, _> = settled.collect();
+    // The consumers whose rejection may have been applied at a feature level that drops messages.
+    let early = entries(evidence).filter_map(|(op, call, _)| match call {
+        Call::Settle(consumer, _) if op.invoked < evidence.kept_messages_from => Some(*consumer),
+        _ => None,
+    });
+    let early: BTreeSet<u64> = early.collect();
     let mut messages: BTreeMap<u64, Seen<'_>> = BTreeMap::new();
     for (op, call, response) in entries(evidence) {
         let (message, id, entry) = match (call, response) {
@@ -38,6 +45,7 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
             (Call::Find(message), response) => {
                 let result = if let Some(Response::Found(tracks)) = response {
                     compare(messages.remove(message).unwrap_or_default(), tracks)
+                        .and_then(|()| check_kept(tracks, &early))
                 } else {
                     Err("the lookup failed after the faults had ended".to_owned())
                 };
@@ -77,6 +85,17 @@ fn compare(seen: Seen<'_>, tracks: &[Track]) -> Result<(), String> {
     Ok(())
 }
 
+/// Checks that no queue has dropped a rejected message, unless one of `early` rejected it.
+fn check_kept(tracks: &[Track], early: &BTreeSet<u64>) -> Result<(), String> {
+    let is_lost = |track: &&Track| {
+        matches!(
+            track.steps[..],
+            [.., Step::Delivered(by), Step::Rejected, Step::Dropped] if !early.contains(&by)
+        )
+    };
+    tracks.iter().find(is_lost).map_or(Ok(()), |it| Err(format!("it was not kept: {it:?}")))
+}
+
 /// Whether each step can follow the one before it, and the last one agrees with the state.
 fn is_possible(track: &Track) -> bool {
     use Step::{Acknowledged, Delivered, Failed, Rejected, Returned, Stored};
@@ -92,7 +111,11 @@ fn is_possible(track: &Track) -> bool {
     // A dead letter is removed only when its move is complete.
     let agrees = last == Step::DeadLettered
         || track.is_removed == matches!(last, Acknowledged | Step::Dropped);
-    agrees && last != Rejected && track.steps.windows(2).all(can_follow)
+    let may_be_kept = track.is_dead_letter || !track.is_kept;
+    agrees
+        && may_be_kept
+        && track.is_kept == (last == Rejected)
+        && track.steps.windows(2).all(can_follow)
 }
 
 #[cfg(test)]

@@ -103,6 +103,7 @@ impl Row {
                 DeliveryState::Leased => "leased",
                 DeliveryState::Scheduled => "scheduled",
                 DeliveryState::Moving => "moving",
+                DeliveryState::Kept => "kept",
             },
             is_held: *state == DeliveryState::Scheduled && message.lease_until_ms == 0,
             sent_ms: message.sent_ms,

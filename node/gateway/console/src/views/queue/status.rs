@@ -87,6 +87,7 @@ fn stats(queue: &Description, now_ms: i64) -> Value {
         "scheduled": queue.scheduled,
         "moving": queue.moving,
         "held": queue.held,
+        "kept": queue.kept,
         "bytes": queue.bytes,
         "counted_messages": queue.counted_messages,
         "counted_bytes": queue.counted_bytes,

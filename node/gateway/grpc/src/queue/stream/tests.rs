@@ -81,6 +81,7 @@ impl QueueOperations for FakeQueue {
             | Action::Release { .. }
             | Action::Return
             | Action::Postpone { .. }
+            | Action::Discard
             | Action::Reject => None,
         };
         let outcomes = vec![Ok(SettlementResult { lease_until_ms }); settlements.len()];

@@ -34,6 +34,8 @@ pub(crate) struct ParkedCursor {
     pub(crate) number: u64,
     /// Maximum number of messages to move in one retry.
     pub(crate) batch_size: usize,
+    /// Whether routes may have changed, so that a retry continues past dead letters without one.
+    pub(crate) has_new_routes: bool,
 }
 
 /// Retries moving the oldest messages that their target queue did not accept earlier. Also returns
@@ -50,28 +52,21 @@ pub(crate) async fn retry_parked(
     let nothing = (Step::default(), from.number);
     let Some(source) = Source::of(queues, shard, queue) else { return Ok(nothing) };
     source.check_unsealed()?;
-    let (view, space) = shard.view();
-    let position = (from.target, from.number);
-    let limit = from.batch_size.max(if from.target == NO_ROUTE { NO_ROUTE_BATCH_MIN } else { 1 });
-    let parked = rows::parked(view.as_ref(), space, queue, position, limit)?;
+    let (parked, is_full_page) = source.parked_page(from)?;
     let Some((number, head)) = parked.first().cloned() else { return Ok(nothing) };
-    drop(view);
     let messages = parked.into_iter().map(|(number, row)| to_message(from.target, number, row));
     let Some(same) = source.leading_group(messages.collect())? else {
-        // A new leader's catalog may be older than the setting that made this a dead letter.
-        queues.node.catalog_barrier(Instant::now() + STEP_TIMEOUT).await?;
-        if Source::of(queues, shard, queue).is_none_or(|it| it.goal(&head.outgoing).is_some()) {
-            return Ok((Step::done(), number));
-        }
-        source.drop_parked(queues, from.target, number).await?;
-        return Ok((Step::done(), number + 1));
+        return source.end_parked(queues, from.target, number, &head).await;
     };
     let MessageGroup { goal, edits, messages, kind: (is_manual, renumbered, shared) } = same;
     // The target may be the source queue itself, when messages are being returned to it.
-    let goal = if from.target == queue { TransferGoal::Back } else { goal };
+    let is_return = from.target == queue && !head.outgoing.message.is_retried;
+    let goal = if is_return { TransferGoal::Back } else { goal };
     let parked = Some(from.target);
     let route = TransferRoute { goal, parked, renumbered, shared, edits };
     let first = source.loadable(&route, &messages);
+    let has_more = is_full_page || first.len() < messages.len();
+    let after = first.last().filter(|_| has_more && from.has_new_routes).map(|it| it.number + 1);
     let done = plan::transfer_batch(queues, &source, &route, first, DeadLetterHeaders::Add).await;
     let refusal = done.as_ref().err().filter(|_| is_manual);
     let is_cancelled = redrive_wait::is_cancelled(shard, queue, &head.outgoing.transfer, refusal)?;
@@ -97,6 +92,9 @@ pub(crate) async fn retry_parked(
         }
         Err(error) if is_missing(&error) => {
             let has_no_route = error.code == Code::RETURNED;
+            if let Some(after) = after.filter(|_| has_no_route && source.is_live_native()) {
+                return Ok((Step::done(), after));
+            }
             if is_manual || shared || has_no_route || from.target == MISSING_TARGET {
                 return Err(error);
             }
@@ -119,7 +117,7 @@ fn to_message(
     number: u64,
     parked: ParkedRow,
 ) -> (OutboxMessage, (bool, bool, bool)) {
-    let ParkedRow { outgoing, sequence, shared } = parked;
+    let ParkedRow { outgoing, sequence, shared, .. } = parked;
     let is_manual = outgoing.transfer.explicit_target().is_some();
     // Dead letters without a route are renumbered before they are sent. Grouping them by their
     // present numbering would hide the later ones from the retry.
@@ -130,6 +128,25 @@ fn to_message(
 }
 
 impl Source<'_> {
+    /// Returns the messages of one retry, and whether more may follow.
+    fn parked_page(&self, from: ParkedCursor) -> Result<(Vec<(u64, ParkedRow)>, bool), Error> {
+        let ParkedCursor { target, number, batch_size, .. } = from;
+        let (view, space) = self.shard.view();
+        let limit = batch_size.max(if target == NO_ROUTE { NO_ROUTE_BATCH_MIN } else { 1 });
+        let page = rows::parked(view.as_ref(), space, self.queue, (target, number), limit)?;
+        // The dead letters that a retry has passed still wait, and must not be read again at once.
+        if page.is_empty() && target == NO_ROUTE && self.has_parked(NO_ROUTE)? {
+            return Err(self.no_route());
+        }
+        let is_full = page.len() == limit;
+        Ok((page, is_full))
+    }
+
+    pub(super) fn no_route(&self) -> Error {
+        let detail = format!("the dead letters of queue {:?} have no route", self.name);
+        Error::new(Kind::NotFound, Code::RETURNED, detail)
+    }
+
     /// Whether a canceled redrive's messages that `goal` has refused can return to this queue.
     fn returns_on_cancel(&self, queues: &Queues, goal: &TransferGoal) -> bool {
         let TransferGoal::Queue(target) = goal else { return false };
@@ -137,22 +154,31 @@ impl Source<'_> {
         !self.settings.fifo && !queues.queue(target).is_ok_and(|(_, it)| it.fifo)
     }
 
-    /// Drops a dead letter that was waiting for a retry, because its queue no longer has a
-    /// dead-letter destination.
-    async fn drop_parked(
+    /// Keeps or drops a dead letter that was waiting for a retry, because its queue no longer has a
+    /// dead-letter destination. Returns the position of the next retry.
+    async fn end_parked(
         &self,
         queues: &Arc<Queues>,
         target: PartitionId,
         number: u64,
-    ) -> Result<(), Error> {
+        row: &ParkedRow,
+    ) -> Result<(Step, u64), Error> {
+        // A new leader's catalog may be older than the setting that made this a dead letter.
+        queues.node.catalog_barrier(Instant::now() + STEP_TIMEOUT).await?;
+        let current = Source::of(queues, self.shard, self.queue);
+        if current.is_none_or(|it| it.goal(&row.outgoing).is_some()) {
+            return Ok((Step::done(), number));
+        }
         let parked = Some(ParkedRange { target, first: number });
         let (queue, dropped) = (self.queue, Some(DropReason::Unroutable));
         let command = Command::Transferred { queue, through: number, dropped, parked };
         let deadline = Instant::now() + STEP_TIMEOUT;
         let reply = queues.node.call_queue(self.shard.id(), command, Vec::new(), deadline).await?;
-        if let Reply::Transferred { removed } = reply {
+        if let Reply::Transferred { removed } = reply
+            && !self.keeps_unroutable(queues)
+        {
             queues.metrics.unroutable_dead_letters.inc_by(removed);
         }
-        Ok(())
+        Ok((Step::done(), number + 1))
     }
 }

@@ -10,7 +10,7 @@ use kontiki_shards::batch::Record;
 use kontiki_shards::filters::{self, YieldBudget};
 use kontiki_shards::leader_read::lost_messages;
 use kontiki_shards::wire::DeliveredMessage;
-use kontiki_shards::{Code, Error, Kind, Node, PartitionLocation, ProposeOptions};
+use kontiki_shards::{Code, Error, Node, PartitionLocation, ProposeOptions};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::queue::{Transfer, read as rows};
 use kontiki_state::{partition, shard};
@@ -90,10 +90,15 @@ pub(super) async fn transfer_batch(
     // Route with an up-to-date catalog: a stale one may lack recently added bindings.
     queues.node.ensure_current_catalog(Instant::now() + STEP_TIMEOUT).await?;
     let mut run = plan(queues, source, route, loaded.clone()).await?;
-    let keeps = rules::keeps_unroutable(&source.settings)
+    let is_at_least_once = rules::is_at_least_once(&source.settings);
+    let keeps = (is_at_least_once || source.is_live_native())
         && matches!(route.goal, TransferGoal::Exchange { .. })
         && !route.shared;
-    if run.targets.is_empty() && !keeps && !run.is_undecided {
+    // No binding ends the cycle of a native queue's dead letter, so that does not wait.
+    let waits = |run: &TransferBatch| {
+        run.is_undecided || keeps && run.targets.is_empty() && (is_at_least_once || !run.is_cycle)
+    };
+    if run.targets.is_empty() && !waits(&run) {
         // Before dropping messages, make sure that the local catalog is up to date.
         queues.node.catalog_barrier(Instant::now() + STEP_TIMEOUT).await?;
         let current = Source::of(queues, source.shard, source.queue);
@@ -103,13 +108,11 @@ pub(super) async fn transfer_batch(
         }
         run = plan(queues, source, route, loaded.clone()).await?;
     }
-    // Skip the kept dead letters that still have no route, because later ones may have one.
-    let waits = |run: &TransferBatch| run.is_undecided || keeps && run.targets.is_empty();
+    // Skip the waiting dead letters that still have no route, because later ones may have one.
     while waits(&run) && route.parked == Some(NO_ROUTE) {
         loaded.drain(..run.messages.len());
         if loaded.is_empty() {
-            let detail = format!("the dead letters of queue {:?} have no route", source.name);
-            return Err(Error::new(Kind::NotFound, Code::RETURNED, detail));
+            return Err(source.no_route());
         }
         run = plan(queues, source, route, loaded.clone()).await?;
     }

@@ -105,7 +105,7 @@ impl Queues {
         target: PartitionId,
     ) -> Option<Step> {
         let _exclusive = self.parked.retries.write().await;
-        let oldest = ParkedCursor { target, number: 0, batch_size: 1 };
+        let oldest = ParkedCursor { target, number: 0, batch_size: 1, has_new_routes: false };
         let retried = retry_parked(self, shard, queue, oldest).await;
         if retried.as_ref().is_ok_and(|(step, _)| step.parked) {
             // An error shows again in the next request.

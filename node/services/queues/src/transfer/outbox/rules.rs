@@ -19,8 +19,8 @@ pub(super) fn routing_key(settings: &QueueSettings) -> Option<String> {
     settings.dead_letter_routing_key.clone().or_else(empty)
 }
 
-/// Whether dead letters are kept, instead of dropped, while their exchange routes them to no queue.
-pub(super) fn keeps_unroutable(settings: &QueueSettings) -> bool {
+/// Whether dead letters wait, as those of a native queue do, while they reach no queue.
+pub(super) fn is_at_least_once(settings: &QueueSettings) -> bool {
     settings.labels.contains_key(AT_LEAST_ONCE_LABEL)
 }
 

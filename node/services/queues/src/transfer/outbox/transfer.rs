@@ -216,6 +216,9 @@ async fn remove_from_source(
         // has it.
         counter.inc_by(removed);
     }
+    if !is_manual && source.keeps_unroutable(queues) {
+        return Ok(Step::done());
+    }
     if run.is_cycle {
         queues.metrics.queue.went_round.inc_by(removed);
         tracing::warn!(
@@ -296,7 +299,7 @@ async fn send_to_target(
         // Otherwise a moved message loses its expiry time, unless it returns to the same queue.
         let expires_at_ms = match message.outgoing.transfer.explicit_target() {
             None if resets_expiry && route.goal != TransferGoal::Back => None,
-            _ if partition == source.queue => own.expires_ms,
+            _ if partition == source.queue && !own.is_retried => own.expires_ms,
             // An RPC request that is moved by a redrive expires when its caller stops waiting for
             // the reply.
             Some(_) => {

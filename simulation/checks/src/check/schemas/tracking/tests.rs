@@ -9,7 +9,14 @@ use crate::history::schemas::Track;
 
 fn track(id: &str, is_removed: bool, steps: &[Step]) -> Track {
     let (is_dead_letter, steps) = (id == "dead", steps.to_vec());
-    Track { id: id.to_owned(), is_dead_letter, is_removed, is_shortened: false, steps }
+    Track {
+        id: id.to_owned(),
+        is_dead_letter,
+        is_removed,
+        is_kept: false,
+        is_shortened: false,
+        steps,
+    }
 }
 
 /// Sends a message, lets the consumers from 1 on settle it, and looks it up.
@@ -42,6 +49,18 @@ fn a_missing_or_misplaced_step_is_a_violation() {
     ] {
         found(&[Failed, Failed], &[track("a", false, steps)]).fails(&CHECK, "missing or misplaced");
     }
+}
+
+#[test]
+fn a_queue_without_a_target_keeps_a_rejected_message() {
+    let source = || track("a", true, &[Stored, Delivered(1), Rejected, DeadLettered]);
+    let kept = Track { is_kept: true, ..track("dead", false, &[Stored, Delivered(1), Rejected]) };
+    found(&[Rejected], &[source(), kept]).passes(&CHECK);
+    let dropped = track("dead", true, &[Stored, Delivered(1), Rejected, Dropped]);
+    let mut sample = found(&[Rejected], &[source(), dropped]);
+    sample.fails(&CHECK, "was not kept");
+    sample.0.kept_messages_from = 1_000;
+    sample.passes(&CHECK);
 }
 
 #[test]

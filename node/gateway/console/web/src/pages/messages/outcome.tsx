@@ -7,6 +7,7 @@ import { isDeparture, type Message, STEPS } from './report';
 
 const STATES: Record<Message['state'], [title: string, text: string]> = {
   available: ['Waiting', 'for a consumer in queue'],
+  kept: ['Kept', 'as a dead letter in queue'],
   scheduled: ['Scheduled', 'for a later delivery in queue'],
   leased: ['Being processed', 'by a consumer of queue'],
   moving: ['Moving', 'out of queue'],

@@ -14,7 +14,7 @@ export interface Step {
 export interface Message {
   queue: string;
   id: string;
-  state: 'available' | 'scheduled' | 'leased' | 'moving' | 'removed';
+  state: 'available' | 'scheduled' | 'leased' | 'moving' | 'kept' | 'removed';
   is_tracked: boolean;
   steps: Step[];
   steps_omitted: number;

@@ -69,6 +69,11 @@ function Held({ queue: { stats } }: { queue: Queue }): VNode | null {
   );
 }
 
+function Kept({ queue: { stats } }: { queue: Queue }): VNode | null {
+  if (!stats?.kept) return null;
+  return <p class="caution">It also deletes {plural(stats.kept, 'kept message')}.</p>;
+}
+
 function Purge({ queue, onChange }: Props): VNode {
   const { name } = queue;
   const includesLeased = setting(queue, 'purge_scope') === 'all';
@@ -84,6 +89,7 @@ function Purge({ queue, onChange }: Props): VNode {
         whatever the filter. {!includesLeased && 'Leased messages stay.'}
       </p>
       <Held queue={queue} />
+      <Kept queue={queue} />
       <p>Dead letters whose target is missing or full are also deleted.</p>
     </Action>
   );
@@ -105,6 +111,7 @@ function Delete({ queue }: { queue: Queue }): VNode {
     >
       <p>This permanently deletes the queue, its bindings, and {contents(queue, true)}.</p>
       <Held queue={queue} />
+      <Kept queue={queue} />
       {queue.is_dead_letter && (
         <p class="caution">The dead letters of other queues will have no target.</p>
       )}

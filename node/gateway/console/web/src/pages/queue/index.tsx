@@ -49,6 +49,7 @@ function QueueFigures({ queue }: { queue: Queue }): VNode {
         ['Scheduled', count(stats?.scheduled)],
         ...ifAny('Moving', stats?.moving),
         ...ifAny('Held', stats?.held),
+        ...ifAny('Kept', stats?.kept),
         ['Oldest', age(stats?.oldest_s)],
         ['Consumers', count(stats?.consumers)],
         ['In/s', rate(flow?.records_in)],

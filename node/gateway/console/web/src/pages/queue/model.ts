@@ -13,6 +13,8 @@ export interface Stats {
   moving: number;
   /** Expired messages that a grace period keeps. An earlier release omits this and `purged`. */
   held?: number;
+  /** Dead letters that have no target. */
+  kept?: number;
   bytes: number;
   /** The figures that `length_max` and `bytes_max` limit. */
   counted_messages: number | null;
@@ -75,7 +77,7 @@ export const canRedrive = ({ can }: Queue): boolean => can.redrive ?? (can.read 
 export interface Message {
   id: string;
   offset: string;
-  state: 'available' | 'leased' | 'scheduled' | 'moving';
+  state: 'available' | 'leased' | 'scheduled' | 'moving' | 'kept';
   is_held?: boolean;
   sent_ms: number;
   /** The end of the lease or delay. */
@@ -102,8 +104,8 @@ export interface Selection {
 export const setting = (queue: Queue, name: string): string =>
   queue.settings.find((it) => it.name === name)?.value ?? '';
 
-export const length = ({ available, leased, scheduled, moving, held = 0 }: Stats): number =>
-  available + leased + scheduled + moving + held;
+export const length = ({ available, leased, scheduled, moving, held, kept }: Stats): number =>
+  available + leased + scheduled + moving + (held ?? 0) + (kept ?? 0);
 
 export const stateText = ({ state, is_held }: Message): string => (is_held ? 'held' : state);
 

@@ -58,8 +58,8 @@ function DryRun({ task }: { task?: Redrive }): VNode {
     <>
       <p>
         Would move <strong>{plural(moved, 'message')}</strong> to{' '}
-        {target ? <Name name={target} /> : 'their original queues'}. Only available messages move.
-        While a target is full, the redrive waits for room.
+        {target ? <Name name={target} /> : 'their original queues'}. Only available and kept
+        messages move. While a target is full, the redrive waits for room.
       </p>
       {stranded > 0 && (
         <p class="caution">

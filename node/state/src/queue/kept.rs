@@ -1,0 +1,37 @@
+//! Dead letters that stay in their queue.
+//!
+//! A *kept* message has no target. For delivery it counts as settled, so no search, cursor or FIFO
+//! group meets it. Only a row in the parked list [`NO_TARGET`], numbered by its offset, retains it.
+//!
+//! A *waiting* dead letter of a native queue has a target that is missing or routes it nowhere. It
+//! is parked like any other transfer, and also counted here.
+//!
+//! Both obey the queue's retention. Together they have an allowance of `length_max` and
+//! `bytes_max`, separate from that of the deliverable messages.
+
+use kontiki_storage::id::PartitionId;
+use minicbor::{Decode, Encode};
+
+use super::read::{MISSING_TARGET, NO_ROUTE, NO_TARGET};
+use super::spared::Share;
+
+/// The parked lists of these dead letters. They are never sent from there, but first parked for
+/// their target, so removing one cannot race with its transfer.
+pub(super) const LISTS: [PartitionId; 3] = [NO_TARGET, NO_ROUTE, MISSING_TARGET];
+
+/// The kept messages and waiting dead letters of a queue.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
+pub struct Kept {
+    /// Number of kept messages. They are in no other count of messages.
+    #[n(0)]
+    pub messages: u64,
+    /// The kept messages and the waiting dead letters together.
+    #[n(1)]
+    pub(super) usage: Share,
+    /// For each of the [`LISTS`], a number below which no row is part of `usage`.
+    #[n(2)]
+    pub(super) from: [u64; 3],
+    /// While messages are kept: the batches below this offset have no unsettled message.
+    #[n(3)]
+    pub(super) live_from: u64,
+}
