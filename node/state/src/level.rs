@@ -261,6 +261,9 @@ impl FeatureLevel {
     pub const TOPIC_DEDUPLICATION: Self = Self(12);
     /// The feature level from which retention by age spares every recently appended batch.
     pub const RECENT_APPENDS: Self = Self(12);
+    /// The feature level from which a queue keeps the dead letters that have no target, and its
+    /// limits apply to those that wait for one.
+    pub const KEPT_MESSAGES: Self = Self(12);
     /// The newest level that this release supports.
     pub const NEWEST: Self = Self(12);
 

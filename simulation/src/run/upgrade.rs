@@ -100,6 +100,9 @@ impl Run {
         if level < FeatureLevel::KEY_SCOPES {
             self.evidence.key_scopes_from = now;
         }
+        if level < FeatureLevel::KEPT_MESSAGES {
+            self.evidence.kept_messages_from = now;
+        }
         if level == FeatureLevel::NEWEST {
             return Ok(());
         }

@@ -206,6 +206,9 @@ pub struct RedriveTask {
     /// [`REDRIVE_WAITS`](crate::level::FeatureLevel::REDRIVE_WAITS).
     #[n(11)]
     pub in_transfer: Option<u64>,
+    /// Whether the queue had [kept](super::Kept) messages when the redrive started.
+    #[cbor(n(13), with = "crate::codec::unset", has_nil)]
+    pub has_kept: bool,
 }
 
 impl RedriveSpec {

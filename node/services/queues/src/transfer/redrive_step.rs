@@ -231,12 +231,7 @@ impl MessageSelector<'_> {
                 return Ok(position);
             }
             position = offset.0 + 1;
-            let is_selectable = match standing {
-                DeliveryState::Available => true,
-                DeliveryState::Scheduled | DeliveryState::Leased => self.spec.selects_all,
-                DeliveryState::Moving => false,
-            };
-            if !is_selectable {
+            if !self.is_candidate(task, &message, standing) {
                 continue;
             }
             let matches = match self.matcher.matches(self.name, &message).await {
@@ -266,6 +261,19 @@ impl MessageSelector<'_> {
         Ok(next.map_or(task.end.0, |next| next.min(task.end.0)))
     }
 
+    /// Whether the redrive examines a message. One that returns a queue's kept messages leaves the
+    /// queue's ordinary work alone, and does not report it as stranded.
+    fn is_candidate(&self, task: &RedriveTask, message: &Message, state: DeliveryState) -> bool {
+        let is_work = || origin(&message.headers, self.name).is_none_or(|it| it == self.name);
+        let is_selectable = match state {
+            DeliveryState::Kept => return true,
+            DeliveryState::Available => true,
+            DeliveryState::Scheduled | DeliveryState::Leased => self.spec.selects_all,
+            DeliveryState::Moving => false,
+        };
+        is_selectable && !(task.has_kept && self.spec.target.is_none() && is_work())
+    }
+
     /// Checks a message, with the redrive's header changes, against the schema of `validated`.
     fn check_schema(&mut self, validated: Option<TopicId>, message: &Message) -> Result<(), Error> {
         let RedriveSpec { set_headers, remove_headers, .. } = self.spec;
@@ -293,7 +301,8 @@ impl MessageSelector<'_> {
             return None;
         }
         let target = self.spec.target.clone().or_else(|| origin(&message.headers, self.name));
-        let target = target.filter(|name| name != self.name).and_then(|name| {
+        let is_kept = standing == DeliveryState::Kept;
+        let target = target.filter(|name| is_kept || name != self.name).and_then(|name| {
             let (at, settings) = self.queues.queue(&name).ok()?;
             let validated = settings.schema_subject.as_ref().map(|_| at.topic);
             // Such a queue would drop the message on arrival, so waiting for room cannot help.

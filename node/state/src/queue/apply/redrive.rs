@@ -17,6 +17,7 @@ use crate::queue::delivery::DeliveryState;
 use crate::queue::machine::Machine;
 use crate::queue::message::Location;
 use crate::queue::redrive::limits;
+use crate::queue::search::Detached;
 use crate::queue::{
     QueueState, RedriveMove, RedriveProgress, RedriveSpec, RedriveStatus, RedriveStep, RedriveTask,
     Reply, Transfer, search,
@@ -52,9 +53,9 @@ pub(super) fn start(
     let before = spec.before.filter(|_| waits).unwrap_or(u64::MAX);
     let end = update.partition.log_end_offset.min(Offset(before));
     let state = &update.queue.state;
-    let counts = state.counts();
+    let (counts, kept) = (state.counts(), state.kept.messages);
     let immovable = if spec.selects_all { counts.leased + state.grace.held } else { 0 };
-    let empty = state.unsettled == 0 && immovable == 0;
+    let empty = state.unsettled + kept + immovable == 0;
     let task = RedriveTask {
         spec: spec.clone(),
         status: if empty { RedriveStatus::Completed } else { RedriveStatus::Running },
@@ -67,8 +68,9 @@ pub(super) fn start(
         outbox_end: update.queue.state.outbox_next,
         failure: None,
         total: (update.ctx.level >= FeatureLevel::SQS_AMQP)
-            .then_some(counts.available + counts.scheduled + immovable),
+            .then_some(counts.available + counts.scheduled + kept + immovable),
         in_transfer: waits.then_some(0),
+        has_kept: kept > 0,
     };
     let number = update.queue.redrives.last().map_or(1, |last| last + 1);
     let number = number.max(era(&mut update)?.0);
@@ -176,7 +178,7 @@ fn start_transfers(
                 Some(State::Movable { due_ms }) => due_ms,
                 None => None,
             };
-            let Some(next) = divert::detach_unleased(update, *offset)? else { continue };
+            let Some(next) = detach(update, &task.spec, *offset)? else { continue };
             if mutant::is(Mutant::QueueRedriveDrops) && offset.0 % 5 == 2 {
                 update.discard(next, "")?;
                 continue;
@@ -193,6 +195,19 @@ fn start_transfers(
     }
     task.in_transfer = task.in_transfer.map(|count| count + moved);
     Ok(moved)
+}
+
+/// Takes a selected message out of the queue, unless it is leased or gone.
+fn detach(
+    update: &mut QueueUpdate<'_>,
+    spec: &RedriveSpec,
+    offset: Offset,
+) -> Result<Option<Detached>, Error> {
+    let Some(mut next) = update.detach_kept(offset)? else {
+        return divert::detach_unleased(update, offset);
+    };
+    next.message.is_retried = spec.target.is_none();
+    Ok(Some(next))
 }
 
 /// The state of a selected message.
