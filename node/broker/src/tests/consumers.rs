@@ -172,7 +172,8 @@ async fn a_pinned_lease_keeps_its_consumer_active_only_until_its_deadline() {
     let (receipt, action) = (leased[0].receipt.clone(), Action::Acknowledge);
     let settlements = vec![Settle { receipt, action, cause: None }];
     let key = Some(IdempotencyKey { name: "k".to_owned(), ..IdempotencyKey::default() });
-    let unit = Unit { writes: vec![UnitWrite::Settle { queue, settlements }], key, timeout: None };
+    let unit =
+        Unit { writes: vec![UnitWrite::Settle { queue, settlements }], key, ..Unit::default() };
     Box::pin(node.session.prepare_unit(unit)).await.expect("the lease is current");
     assert_eq!(bodies(node.consume("q", ("b", 0), 1_000).await), [""; 0]);
     assert_eq!(bodies(node.consume("q", ("b", 0), 10_000).await), ["2"]);

@@ -66,7 +66,8 @@ mod tests {
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
     async fn other_tasks_run_during_the_evaluation_of_a_large_message_but_no_second_one() {
-        let ((started, has_started), (release, released)) = (mpsc::channel(), mpsc::channel());
+        let ((started, has_started), (release, released)) =
+            (mpsc::sync_channel(1), mpsc::sync_channel(1));
         let first = tokio::spawn(run(1 << 20, move || {
             started.send(()).unwrap();
             released.recv_timeout(Duration::from_secs(30)).is_ok()

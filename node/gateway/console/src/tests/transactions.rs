@@ -18,7 +18,7 @@ pub(super) async fn prepare(node: &TestNode, key: &str) -> String {
     let unit = Unit {
         writes: vec![UnitWrite::Send { queue: "jobs".to_owned(), messages }],
         key: Some(IdempotencyKey { name: key.to_owned(), ..IdempotencyKey::default() }),
-        timeout: None,
+        ..Unit::default()
     };
     node.session().prepare_unit(unit).await.expect("the unit is prepared").id.to_string()
 }
