@@ -78,7 +78,7 @@ pub struct GroupConsumer {
     applied_version: u64,
     partitions: BTreeMap<PartitionKey, AssignedPartition>,
     /// The ends at the group's first start, until this member gets its first partitions.
-    first_starts: BTreeMap<PartitionKey, Position>,
+    first_starts: BTreeMap<PartitionKey, u64>,
     /// Partitions to start fetching once their start offset is known.
     to_open: Vec<PartitionKey>,
     to_look_up: Vec<PartitionKey>,

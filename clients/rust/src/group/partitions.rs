@@ -7,9 +7,10 @@ use kontiki_proto::v1;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use v1::ErrorKind;
+use v1::list_offsets_request::query::At;
 
-use super::{GroupConsumer, GroupEvent, start};
-use crate::consumer::{FetchFailure, PartitionKey};
+use super::{GroupConsumer, GroupEvent};
+use crate::consumer::{FetchFailure, PartitionKey, offsets};
 use crate::{Error, Fetched, Position};
 
 /// The API's limit on the number of partitions in an offset lookup.
@@ -22,8 +23,6 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 pub(super) struct AssignedPartition {
     /// The next offset to read; `None` until it is looked up.
     pub(super) next: Option<u64>,
-    /// The position to look up, if it is not the oldest record.
-    start: Option<Position>,
     pub(super) paused: bool,
     /// Whether the application has committed an offset, which the start offset must not replace.
     pub(super) has_commit: bool,
@@ -86,12 +85,11 @@ impl GroupConsumer {
         let new: Vec<(PartitionKey, Option<u64>)> =
             new.map(|(key, next)| (key.clone(), *next)).collect();
         for (key, committed) in &new {
-            let (mut next, start) = (*committed, self.first_starts.get(key).copied());
-            if let (None, Some(Position::Offset(end))) = (next, start) {
-                self.commit_start(key.clone(), end);
-                next = Some(end);
+            let next = committed.or_else(|| self.first_starts.get(key).copied());
+            if let (None, Some(start)) = (committed, next) {
+                self.commit_start(key.clone(), start);
             }
-            let partition = AssignedPartition { next, start, ..AssignedPartition::default() };
+            let partition = AssignedPartition { next, ..AssignedPartition::default() };
             self.partitions.insert(key.clone(), partition);
             self.to_open.push(key.clone());
         }
@@ -121,13 +119,9 @@ impl GroupConsumer {
         }
         if self.lookup.is_none() && !self.to_look_up.is_empty() {
             let count = self.to_look_up.len().min(LOOKUP_PARTITIONS_MAX);
-            let with_start = |key: PartitionKey| {
-                let start = self.partitions.get(&key).and_then(|partition| partition.start);
-                (key, start)
-            };
-            let starts: Vec<_> = self.to_look_up.drain(..count).map(with_start).collect();
+            let keys: Vec<PartitionKey> = self.to_look_up.drain(..count).collect();
             let client = self.client.clone();
-            let find = async move { start::find_all(&client, starts).await };
+            let find = async move { offsets::find_all(&client, keys, At::Earliest(true)).await };
             self.lookup = Some(tokio::spawn(find));
         }
         Ok(())

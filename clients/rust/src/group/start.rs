@@ -3,8 +3,8 @@
 //! The members note the end of each partition that exists then. Any other partition without a
 //! committed offset may have been added since, and is read from its oldest record.
 //!
-//! A partition without a leader must not delay the others. Its start is the time of the first
-//! start, because by the time that its end is known, later records may precede that.
+//! So is a partition without a leader. It must not delay the others, and by the time that its end
+//! is known, later records may precede that.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,8 +16,7 @@ use v1::list_offsets_request::query::At;
 use super::partitions::LOOKUP_PARTITIONS_MAX;
 use super::{Begin, GroupConsumer, GroupOptions};
 use crate::consumer::{PartitionKey, offsets};
-use crate::producer::now_ms;
-use crate::{Client, Error, Position};
+use crate::{Client, Error};
 
 /// Whether a member with these options starts at the end. Call this before joining: afterwards, the
 /// offsets could be those of a member that starts at the same time.
@@ -36,46 +35,27 @@ pub(crate) async fn is_at_end(client: &Client, options: &GroupOptions) -> Result
     Ok(describe(client, &options.group).await?.iter().all(|one| one.committed_ms == 0))
 }
 
-/// Returns the end offset of each partition that the members of a group subscribe to, or the
-/// current time for one that is unavailable.
+/// Returns the end offset of each available partition that the members of a group subscribe to.
 pub(crate) async fn ends(
     client: &Client,
     group: &str,
-) -> Result<BTreeMap<PartitionKey, Position>, Error> {
-    let now = Position::Timestamp(now_ms());
+) -> Result<BTreeMap<PartitionKey, u64>, Error> {
     let described = describe(client, group).await?.into_iter();
     let keys: Vec<PartitionKey> = described.map(|one| (one.topic.into(), one.partition)).collect();
     let mut ends = BTreeMap::new();
     for chunk in keys.chunks(LOOKUP_PARTITIONS_MAX) {
         for (key, found) in offsets::find_all(client, chunk.to_vec(), At::Latest(true)).await {
             let end = match found {
-                Ok(end) => Position::Offset(end),
+                Ok(end) => end,
                 // The topic was deleted, or only other members may read it.
                 Err(Error { kind: ErrorKind::NotFound | ErrorKind::Denied, .. }) => continue,
-                Err(error) if error.is_retriable() => now,
+                Err(error) if error.is_retriable() => continue,
                 Err(error) => return Err(error),
             };
             ends.insert(key, end);
         }
     }
     Ok(ends)
-}
-
-/// Looks up the offsets at which a group starts in up to 1,024 partitions: at a result of [`ends`],
-/// or else at the oldest record. It does not wait for a partition without a leader.
-pub(crate) async fn find_all(
-    client: &Client,
-    starts: Vec<(PartitionKey, Option<Position>)>,
-) -> Vec<(PartitionKey, Result<u64, Error>)> {
-    let (keys, starts): (Vec<_>, Vec<_>) = starts.into_iter().unzip();
-    let mut all = offsets::find_all(client, keys, At::Earliest(true)).await;
-    for (((topic, partition), found), start) in all.iter_mut().zip(starts) {
-        let is_known = |start: &Position| found.is_ok() || matches!(start, Position::Offset(_));
-        if let Some(start) = start.filter(is_known) {
-            *found = offsets::find(client, topic, *partition, start).await;
-        }
-    }
-    all
 }
 
 /// Returns the partitions in which a group has offsets, or to which its members subscribe.
@@ -105,7 +85,7 @@ impl GroupConsumer {
         let assigned = Arc::clone(&self.assignments.borrow().partitions);
         self.first_starts = ends(&self.client, &self.options.group).await?;
         for (key, committed) in assigned.iter() {
-            if let (None, Some(Position::Offset(start))) = (committed, self.first_starts.get(key)) {
+            if let (None, Some(start)) = (committed, self.first_starts.get(key)) {
                 self.commit_start(key.clone(), *start);
             }
         }

@@ -13,11 +13,12 @@ use std::collections::BTreeMap;
 use kontiki_proto::v1;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
+use v1::list_offsets_request::query::At;
 
 use super::step::{self, Step, Summary};
 use super::{Expected, Unit};
 use crate::backoff::Backoff;
-use crate::consumer::PartitionKey;
+use crate::consumer::{PartitionKey, offsets};
 use crate::group::start;
 use crate::worker::stopped;
 use crate::{
@@ -44,7 +45,7 @@ pub struct TopicProcessor {
     client: Client,
     group: String,
     /// The ends at the group's first start, of the partitions that it has not resumed yet.
-    first_starts: BTreeMap<PartitionKey, Position>,
+    first_starts: BTreeMap<PartitionKey, u64>,
     consumer: GroupConsumer,
     partitions: BTreeMap<PartitionKey, Partition>,
     /// The partitions whose committed offset is in doubt, each with the time at which to read it.
@@ -306,10 +307,8 @@ impl TopicProcessor {
     async fn start(&mut self, keys: Vec<PartitionKey>) -> Result<(), Error> {
         let Some(member) = self.consumer.member() else { return Ok(()) };
         let (mut unit, mut starts, mut result) = (self.client.unit(), Vec::new(), Ok(()));
-        let with_start = |key: &PartitionKey| (key.clone(), self.first_starts.get(key).copied());
-        let wanted = keys.iter().map(with_start).collect();
-        for (key, found) in start::find_all(&self.client, wanted).await {
-            match found {
+        for (key, found) in offsets::find_all(&self.client, keys, At::Earliest(true)).await {
+            match self.first_starts.get(&key).copied().map_or(found, Ok) {
                 Ok(start) => {
                     let offset = group_offset(&key, start);
                     unit.commit_offset_as(

@@ -343,7 +343,8 @@ async fn a_partition_without_a_leader_does_not_block_the_first_start() {
 
     let options = GroupOptions { begin: Begin::Latest, ..GroupOptions::new(GROUP, &[TOPIC]) };
     let mut consumer = client.join_group(options).await.unwrap();
-    for partition in [up, down] {
+    // The end of `down` is unknown at the first start, so none of its records is skipped.
+    for (partition, first) in [(up, 1), (down, 0)] {
         if partition == down {
             cluster.node(victim).start();
             cluster.wait_ready().await;
@@ -351,7 +352,7 @@ async fn a_partition_without_a_leader_does_not_block_the_first_start() {
         // The consumer is not polled meanwhile, so the record precedes any end that it looks up.
         write(client.clone(), partition..partition + 1).await;
         let fetched = next(&mut consumer).await;
-        assert_eq!((fetched.partition, fetched.records[0].offset), (partition, 1));
+        assert_eq!((fetched.partition, fetched.records[0].offset), (partition, first));
     }
 }
 
