@@ -77,7 +77,9 @@ impl UnitSize {
 
     pub(super) fn add_shard_write(&mut self) -> Result<(), Error> {
         self.shard_writes += 1;
-        check(self.shard_writes, SHARD_WRITES_MAX, "batches, settle writes and offset writes")
+        let writes = "batches, settle writes and offset writes (a message with a deduplication id \
+                      is one batch for each topic or stream that it reaches)";
+        check(self.shard_writes, SHARD_WRITES_MAX, writes)
     }
 }
 
@@ -119,6 +121,7 @@ mod tests {
             (full().add(1, 0), "200000 message copies"),
             (full().add_offsets(1), "10000 offsets"),
             (full().add_shard_write(), "4096 batches"),
+            (full().add_shard_write(), "deduplication id"),
         ] {
             let error = result.unwrap_err();
             assert!(error.code == Code::UNIT_TOO_LARGE && error.detail.contains(limit), "{error}");
