@@ -22,7 +22,7 @@ use super::readers::Readers;
 use super::sample::Sample;
 use crate::services::Services;
 
-/// Timeout for counting the records of all groups. After it, each unread offset counts.
+/// Timeout for counting the records of all groups. After it, the lag is an [`estimate`].
 const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Statistics of a consumer group.
@@ -237,6 +237,13 @@ fn observe_missed(
     progress.missed.observe(key, sample.at, is_former, &positions)
 }
 
+/// Estimates the records in the last offsets of a partition that has `stored` records. Returns
+/// `None` if the offsets may include a jump, which must not count as lag.
+fn estimate(offsets: Range<u64>, stored: u64, may_jump: bool) -> Option<u64> {
+    let is_unknown = may_jump && offsets.end > stored && !offsets.is_empty();
+    (!is_unknown).then(|| stored.min(offsets.end - offsets.start))
+}
+
 /// Returns `None` if the topic was deleted after the report.
 fn topic_lag(
     catalog: &Catalog,
@@ -249,8 +256,9 @@ fn topic_lag(
     let (has_members, mut unread) = (group.members > 0, Vec::new());
     let count = |(&partition, &offset): (&u32, &u64)| {
         let (id, Range { start, end }) = unread_offsets(sample, topic, partition, offset)?;
-        let records_max = sample.size(id)?.0.min(end - start);
-        let records = sample.backlogs.get(&(id, start)).copied().unwrap_or(records_max);
+        let may_jump = topic.settings().event_store && sample.is_sparse(id);
+        let counted = sample.backlogs.get(&(id, start)).copied();
+        let records = counted.or(estimate(start..end, sample.size(id)?.0, may_jump))?;
         if records > 0 && !report.is_former {
             let may_be_skipped =
                 has_members && report.uncommitted.binary_search(&partition).is_ok();
@@ -271,4 +279,18 @@ fn topic_lag(
         delay: delay.unwrap_or_default(),
         missed: 0,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::estimate;
+
+    #[test]
+    fn a_jump_is_never_estimated_as_lag() {
+        let end = 1 << 50;
+        assert_eq!(estimate(100..end, 101, true), None);
+        assert_eq!(estimate(end..end, 101, true), Some(0));
+        assert_eq!(estimate(100..101, 101, true), Some(1));
+        assert_eq!(estimate(100..300, 101, false), Some(101));
+    }
 }

@@ -306,6 +306,11 @@ impl Sample {
         self.reports.values().flat_map(|report| &report.sparse).copied().collect()
     }
 
+    /// Whether a partition is one of [`sparse_partitions`](Self::sparse_partitions).
+    pub(super) fn is_sparse(&self, partition: u64) -> bool {
+        self.reports.values().any(|report| report.sparse.contains(&partition))
+    }
+
     /// Returns the reported consumer groups, sorted by name and without duplicates.
     pub(super) fn groups(&self) -> impl Iterator<Item = &Group> {
         let all = self.reports.values().flat_map(|report| &report.groups);
