@@ -181,10 +181,13 @@ impl Settings {
         self.cleanup_policy.compacts() && !self.is_mirror
     }
 
-    /// Whether the age or the size of the records is limited.
-    pub fn has_retention(&self) -> bool {
+    /// Whether no retention is set, although setting one would delete records.
+    pub fn lacks_retention(&self) -> bool {
         self.cleanup_policy.deletes()
-            && (self.retention_ms != UNLIMITED || self.retention_bytes != UNLIMITED)
+            && !self.event_store
+            && !self.is_mirror
+            && self.retention_ms == UNLIMITED
+            && self.retention_bytes == UNLIMITED
     }
 
     /// Checks every setting against its bounds.

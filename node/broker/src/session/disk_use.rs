@@ -61,7 +61,7 @@ impl Session {
         sizes.sort_unstable();
         let is_unlimited = |name: &str| {
             self.services.node.catalog.read(|catalog| {
-                catalog.topic_named(name).is_some_and(|topic| !topic.settings().has_retention())
+                catalog.topic_named(name).is_some_and(|topic| topic.settings().lacks_retention())
             })
         };
         let largest = sizes.into_iter().filter(|(_, name)| is_unlimited(name)).take(NAMED_MAX);

@@ -37,3 +37,23 @@ impl Overrides {
         Settings { event_store: false, ..reset.effective() }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::settings::{CleanupPolicy, Settings, UNLIMITED};
+
+    #[test]
+    fn a_topic_lacks_retention_only_if_one_would_free_space() {
+        let kept = Settings { retention_ms: UNLIMITED, ..Settings::default() };
+        assert!(kept.lacks_retention());
+        for other in [
+            Settings::default(),
+            Settings { retention_bytes: 1, ..kept.clone() },
+            Settings { cleanup_policy: CleanupPolicy::Compact, ..kept.clone() },
+            Settings { event_store: true, ..kept.clone() },
+            Settings { is_mirror: true, ..kept },
+        ] {
+            assert!(!other.lacks_retention(), "{other:?}");
+        }
+    }
+}
