@@ -159,6 +159,25 @@ fn an_older_catalog_gets_the_topics_partitions_and_settings_of_the_shards() {
 }
 
 #[test]
+fn a_rebuilt_topic_without_retention_keeps_its_records_after_a_reset() {
+    for (retention_ms, after_reset) in [(-1, Some(-1)), (1_000, None)] {
+        let mut cluster = cluster();
+        cluster.run(0, catalog::Command::SetFeatureLevel { level: FeatureLevel::NEWEST });
+        cluster.create(1, 1, 1, None);
+        let update = partition::Command::UpdateSettings {
+            partition: PartitionId(1),
+            settings: Settings { retention_ms, ..Settings::default() },
+            settings_version: 2,
+            queue: None,
+        };
+        cluster.run(1, update);
+        cluster.repaired();
+        let topic = cluster.catalog().topic_named("recovered-1").unwrap();
+        assert_eq!(topic.overrides.retention_after_reset(), after_reset);
+    }
+}
+
+#[test]
 fn a_deletion_that_only_one_side_has_is_completed() {
     let mut cluster = ClusterState::with_topic();
     cluster.run(1, partition::Command::DeletePartition { partition: PartitionId(1), limit: 10 });

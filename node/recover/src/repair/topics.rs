@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use kontiki_state::catalog::{Catalog, Command, PartitionPlacement, Topic, TopicState};
 use kontiki_state::partition::{PartitionState, Phase};
-use kontiki_state::settings::Overrides;
+use kontiki_state::settings::{Overrides, UNLIMITED};
 use kontiki_storage::id::{PartitionId, TopicId};
 
 use super::ClusterState;
@@ -26,6 +26,9 @@ pub(super) fn reconcile(
 ) -> Result<BTreeSet<PartitionId>, Error> {
     remove_purged(cluster)?;
     let catalog = cluster.catalog();
+    // A lost catalog is rebuilt at the oldest level, so the data shards count too.
+    let states = cluster.shards.values().chain([&cluster.catalog]);
+    let level = states.filter_map(|state| state.machine.feature_level()).max();
     let (mut changed, mut deleted, mut adopted) = (Vec::new(), Vec::new(), BTreeSet::new());
     for (id, mut stored) in by_topic(cluster, notes) {
         let known = catalog.topic(id);
@@ -42,6 +45,14 @@ pub(super) fn reconcile(
         adopted.extend(added.iter().map(|placement| placement.partition));
         topic.partitions.extend(&added);
         let has_new_settings = take_newest_settings(catalog, &mut topic, &stored);
+        // Only the catalog stored the topic's default, and a reset must not delete its records.
+        if known.is_none()
+            && topic.queue.is_none()
+            && topic.overrides.retention_ms == Some(UNLIMITED)
+            && let Some(level) = level
+        {
+            topic.overrides.keep_by_default(level);
+        }
         let kind = if topic.queue.is_some() { "queue" } else { "topic" };
         let name = format!("{kind} {:?}", topic.name);
         if stored.iter().any(|(at, it)| !it.is_live() || known_deleted.contains(&at.partition)) {
