@@ -111,8 +111,9 @@ fn check_scope(claim: &KeyClaim, row: &KeyRow) -> Result<(), Error> {
         return Ok(());
     };
     let detail = format!(
-        "idempotency key {:?} was committed {cause}, so this unit of work is no repeat and has \
-         written nothing: give each application its own prefix for keys",
+        "idempotency key {:?} was committed {cause}, so this unit of work has written nothing: \
+         if it is a retry, `describe_key` has the result; otherwise, give each application its \
+         own prefix for keys",
         claim.name
     );
     Err(Error::new(Kind::Conflict, Code::FINGERPRINT_MISMATCH, detail))

@@ -47,12 +47,16 @@ pub(crate) fn of(writes: &[UnitWrite], user: Option<&str>) -> KeyScope {
 }
 
 /// Returns the cause for which a unit with the scope `new` is no repeat of one with `stored`, if
-/// there is one. An equal fingerprint identifies the request, whichever user sends it.
+/// there is one. An equal fingerprint identifies the request if either the user or the
+/// destinations are the same: a retry may have generated another routing key or stream name.
 pub(crate) fn difference(
     stored: KeyScope,
     new: KeyScope,
     has_fingerprint: bool,
 ) -> Option<&'static str> {
+    if has_fingerprint && stored.user.is_some() && stored.user == new.user {
+        return None;
+    }
     if stored.destinations != new.destinations {
         return Some("by a unit of work with other destinations");
     }
@@ -72,4 +76,26 @@ fn digest<'a>(texts: impl IntoIterator<Item = &'a str>) -> [u8; 16] {
         sha.update(text);
     }
     sha.finalize()[..16].try_into().expect("SHA-256 has 32 bytes")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{KeyScope, difference, digest};
+
+    #[test]
+    fn only_the_same_user_with_a_fingerprint_repeats_to_other_destinations() {
+        let scope = |destination: &str, user: Option<&str>| KeyScope {
+            destinations: digest([destination]),
+            user: user.map(|user| digest([user])),
+        };
+        for (first, second, has_fingerprint, is_repeat) in [
+            (Some("ann"), Some("ann"), true, true),
+            (Some("ann"), Some("ann"), false, false),
+            (Some("ann"), Some("bob"), true, false),
+            (None, None, true, false),
+        ] {
+            let cause = difference(scope("a", first), scope("b", second), has_fingerprint);
+            assert_eq!(cause.is_none(), is_repeat, "{first:?} {second:?} {has_fingerprint}");
+        }
+    }
 }
