@@ -7,7 +7,6 @@ use base64::engine::general_purpose::STANDARD;
 
 use super::document::Value;
 use super::types::Id;
-use crate::decimal::Decimal;
 
 /// The digits of each type that is a decimal.
 pub(super) type Decimals = BTreeMap<Id, Digits>;
@@ -26,27 +25,21 @@ pub(super) fn digits(schema: &Value) -> Option<Digits> {
     (precision > 0 && scale <= precision).then_some(Digits { precision, scale })
 }
 
-/// Whether a string is meant as something other than base64: a number, or a word such as `null`.
-fn is_mistakable(text: &str) -> bool {
-    Decimal::parse(text).is_ok() || text.bytes().skip(1).all(|byte| byte.is_ascii_lowercase())
-}
-
-/// Returns a decimal's bytes in base64. If that text is mistakable, they get another sign byte,
-/// which keeps their value and adds padding to the text.
+/// Returns a decimal's bytes in base64. The text always has padding, which distinguishes it from
+/// numbers and words such as `NULL`. Another sign byte ensures that, and keeps the value.
 pub(super) fn to_base64(bytes: &[u8]) -> String {
-    let text = STANDARD.encode(bytes);
     match bytes.first() {
-        Some(first) if is_mistakable(&text) => {
+        Some(first) if bytes.len().is_multiple_of(3) => {
             let sign = if *first < 0x80 { 0 } else { 0xff };
             STANDARD.encode([&[sign][..], bytes].concat())
         }
-        Some(_) | None => text,
+        Some(_) | None => STANDARD.encode(bytes),
     }
 }
 
 /// The reverse of [`to_base64`], for a type of `size` bytes, or 0 for any size.
 pub(super) fn from_base64(text: &str, size: usize) -> Option<Vec<u8>> {
-    let mut bytes = STANDARD.decode(text).ok().filter(|_| !is_mistakable(text))?;
+    let mut bytes = STANDARD.decode(text).ok().filter(|_| text.ends_with('='))?;
     if bytes.len() != size && bytes.get(1..).is_some_and(|rest| to_base64(rest) == text) {
         bytes.remove(0);
     }

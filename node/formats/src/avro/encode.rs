@@ -176,17 +176,18 @@ impl Encoder<'_> {
             return bytes.map_err(|_| violation("expected characters up to U+00FF"));
         }
         let Some(Digits { precision, scale }) = self.decimals.get(&id) else { return item.bytes() };
-        if let Some(bytes) = item.string().ok().and_then(|text| from_base64(text, size)) {
-            return Ok(bytes);
-        }
-        let number = item.decimal(Some(*scale))?;
+        let raw = item.string().ok().and_then(|text| from_base64(text, size));
+        let number = match &raw {
+            Some(bytes) => decimal::Decimal::parse(&decimal::text(bytes, 0)?)?,
+            None => item.decimal(Some(*scale))?,
+        };
         if number.precision() as u64 > *precision {
             let whole = precision - scale;
             return Err(violation(format_args!(
                 "expected at most {whole} digits before the point"
             )));
         }
-        Ok(number.bytes(size))
+        Ok(raw.unwrap_or_else(|| number.bytes(size)))
     }
 
     fn record(&mut self, record: &Record, item: Item<'_>, depth: usize) -> Result<(), Violation> {

@@ -148,9 +148,10 @@ fn a_decimal_in_base64_is_encoded_as_the_same_bytes() {
         round_trip(&schema(Format::Avro, &union), &[&[2][..], &value].concat());
     }
     assert_eq!(shown(&bytes, r#""1234""#), "1234.00");
-    for word in [r#""null""#, r#""None""#, r#""""#, r#""N/A""#] {
-        assert!(shown(&bytes, word).contains("expected a number"), "{word}");
+    for word in ["null", "None", "", "N/A", "NULL", "TRUE", "0x10", "100k", "1/10", "1O00"] {
+        assert!(shown(&bytes, &format!("{word:?}")).contains("expected a number"), "{word}");
     }
+    assert!(shown(&bytes, r#""f////w==""#).contains("at most 5 digits before the point"));
 }
 
 #[test]
