@@ -118,7 +118,15 @@ async fn dead_letters_for_a_missing_queue_are_parked_and_block_no_others() {
     node.reject_sent("jobs", &["1", "2"]).await;
     node.send("jobs", vec![message("moved")]).await;
     let (queue, target) = ("jobs".to_owned(), "other".to_owned());
-    assert_eq!(node.redrive(Redrive { queue, target, ..Redrive::default() }).await, 1);
+    let redrive = Redrive { queue, target, ..Redrive::default() };
+    let mut running = node.session.redrive(redrive).await.expect("the redrive starts");
+    let error = loop {
+        match running.step().await {
+            Ok((_, is_done)) => assert!(!is_done, "the parked messages are still in the queue"),
+            Err(error) => break error,
+        }
+    };
+    assert!(error.detail.contains("2 of the selected messages could not be moved"), "{error}");
     assert_eq!(bodies(&[node.receive_one("other").await]), ["moved"]);
     node.reject_sent("jobs", &["3"]).await;
     node.until("jobs", |jobs| jobs.moving == 3).await;

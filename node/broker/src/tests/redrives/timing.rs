@@ -1,8 +1,12 @@
 //! Redrives of messages that are scheduled, leased or have an expiry time.
 
+use kontiki_state::catalog::FeatureRange;
+use kontiki_storage::memory::Disk;
 use tokio::time::sleep;
 
 use super::*;
+use crate::FeatureLevel;
+use crate::tests::node::node_of_release;
 
 fn delayed(delay_ms: i64) -> NewMessage {
     NewMessage { delay_ms: Some(delay_ms), ..message("later") }
@@ -81,4 +85,23 @@ async fn a_scheduled_message_that_returns_keeps_its_due_time() {
     node.session.delete_queue("jobs").await.unwrap();
     node.until("dead", |dead| dead.moving == 0 && dead.scheduled == 1).await;
     assert_eq!(node.wait_redrive(number).await.status, Status::Failed);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_level_that_cannot_move_scheduled_messages_reports_them() {
+    let newest = FeatureLevel::REACQUIRED_LEASES;
+    let features = FeatureRange { newest, ..FeatureRange::THIS_RELEASE };
+    let node = node_of_release(features, Disk::new(), Options::default()).await;
+    eventually("the node is ready", || node.broker.is_ready().is_ok()).await;
+    node.create_queue("jobs", &[]).await;
+    node.create_queue("dead", &[]).await;
+    node.send("dead", vec![message("leased"), delayed(7_200_000), message("now")]).await;
+    node.receive_one("dead").await;
+    let task = node.run_redrive(redrive()).await;
+    assert_eq!((task.status, task.progress.moved, task.progress.stranded), (Status::Failed, 1, 2));
+    assert_eq!(node.session.describe_queue("dead").await.unwrap().scheduled, 1);
+
+    let remove_headers = Redrive::SQS_REMOVED_HEADERS.map(str::to_owned).to_vec();
+    let sqs = Redrive { remove_headers, only_available: true, ..redrive() };
+    assert_eq!(node.run_redrive(sqs).await.status, Status::Completed);
 }

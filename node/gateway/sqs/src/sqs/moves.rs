@@ -20,10 +20,6 @@ const RATE: &str = "MaxNumberOfMessagesPerSecond";
 const RATE_MAX: u32 = 500;
 /// Number of queues to read per call.
 const PAGE: u32 = 200;
-/// Dead-letter headers that a redrive removes, so that they are set afresh if the message is
-/// dead-lettered again.
-const REMOVED_HEADERS: [&str; 3] =
-    ["kontiki.dlq.original-id", "kontiki.dlq.original-queue", "kontiki.dlq.original-sent-at"];
 
 pub(super) async fn start(call: &RequestContext<'_>, out: &mut Writer) -> Result<(), Fault> {
     let arn = call.input.required("SourceArn")?;
@@ -45,7 +41,7 @@ pub(super) async fn start(call: &RequestContext<'_>, out: &mut Writer) -> Result
         queue: source.info.name.clone(),
         target,
         per_second,
-        remove_headers: REMOVED_HEADERS.map(str::to_owned).to_vec(),
+        remove_headers: Redrive::SQS_REMOVED_HEADERS.map(str::to_owned).to_vec(),
         only_available: true,
         ..Redrive::default()
     };

@@ -57,6 +57,10 @@ impl Redrive {
     /// Maximum number of messages that are read to authorize a redrive to their origins.
     pub const ORIGINS_MESSAGES_MAX: usize = 100_000;
 
+    /// The headers that an SQS move task removes. They also identify such a task in stored state.
+    pub const SQS_REMOVED_HEADERS: [&str; 3] =
+        ["kontiki.dlq.original-id", "kontiki.dlq.original-queue", "kontiki.dlq.original-sent-at"];
+
     /// Whether the redrive changes headers other than those that dead-lettering has added.
     #[must_use]
     pub fn changes_messages(&self) -> bool {
@@ -308,16 +312,18 @@ fn spec(node: &Node, redrive: Redrive, user: RedriveUser) -> Result<RedriveSpec,
 
 fn to_task((number, task): (u64, RedriveTask)) -> Task {
     let RedriveTask { spec, status, progress, started_ms, changed_ms, failure, .. } = task;
-    let RedriveSpec { target, dry_run, per_second, .. } = spec;
+    let RedriveSpec { target, dry_run, per_second, selects_all, .. } = spec;
     let total = task.total.unwrap_or(0);
     // A caller that sees a success may delete the queue, so every client must see a failure.
     let is_partial = status == Status::Completed && progress.stranded > 0 && !dry_run;
     let status = if is_partial { Status::Failed } else { status };
+    let scheduled =
+        if selects_all { "" } else { ". Scheduled messages move only from feature level 12" };
     let stranded = || {
         format!(
-            "{} of the selected messages could not be moved. Such a message is leased, held or an \
-             expired request, or its target is missing or cannot keep its size or due time. Find \
-             them with `kontiki queue peek`",
+            "{} of the selected messages could not be moved. Such a message is leased, held, in \
+             transfer or an expired request, or its target is missing or cannot keep its size or \
+             due time{scheduled}. Find them with `kontiki queue peek`",
             progress.stranded
         )
     };

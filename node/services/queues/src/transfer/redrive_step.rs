@@ -27,6 +27,7 @@ use crate::messages::origin::{ORIGIN, origin};
 use crate::messages::receipt::offset_of;
 use crate::requests::caller_deadline;
 use crate::state::Queues;
+use crate::transfer::redrive::Redrive;
 use crate::transfer::redrive_wait::must_wait;
 
 /// Maximum number of messages that a redrive (a bulk move to other queues) examines in one step.
@@ -265,11 +266,16 @@ impl MessageSelector<'_> {
     /// queue's ordinary work alone, and does not report it as stranded.
     fn is_candidate(&self, task: &RedriveTask, message: &Message, state: DeliveryState) -> bool {
         let is_work = || origin(&message.headers, self.name).is_none_or(|it| it == self.name);
+        // An SQS move task ignores what is not available. Other redrives report it at every level.
+        let reports_all =
+            self.spec.selects_all || self.spec.remove_headers != Redrive::SQS_REMOVED_HEADERS;
         let is_selectable = match state {
             DeliveryState::Kept => return true,
             DeliveryState::Available => true,
-            DeliveryState::Scheduled | DeliveryState::Leased => self.spec.selects_all,
-            DeliveryState::Moving => false,
+            DeliveryState::Scheduled | DeliveryState::Leased => reports_all,
+            // The redrive's own transfers are behind its position. Where redrives do not wait for
+            // their transfers, the message may belong to one that has just completed.
+            DeliveryState::Moving => reports_all && task.in_transfer.is_some(),
         };
         is_selectable && !(task.has_kept && self.spec.target.is_none() && is_work())
     }
@@ -296,7 +302,13 @@ impl MessageSelector<'_> {
         // Skip a request/reply message whose sender has timed out: the reply would be discarded.
         let is_abandoned = caller_deadline(&message.headers)
             .is_some_and(|until_ms| until_ms <= self.queues.node.wall_ms());
-        if is_abandoned || standing == DeliveryState::Leased || due_ms == Some(0) {
+        let is_movable = match standing {
+            DeliveryState::Available | DeliveryState::Kept => true,
+            // Without `selects_all`, the state machine would not keep the due time.
+            DeliveryState::Scheduled => self.spec.selects_all && due_ms != Some(0),
+            DeliveryState::Leased | DeliveryState::Moving => false,
+        };
+        if is_abandoned || !is_movable {
             self.counted.stranded += 1;
             return None;
         }
