@@ -185,6 +185,24 @@ fn set_backoff(backoff: &mut Backoff, name: &str, value: &str) -> Result<bool, E
     Ok(true)
 }
 
+/// Checks that a `backoff_factor` in `given` has an effect, unless the maximum is given too.
+/// `wanted` is the result of these settings.
+///
+/// # Errors
+/// The maximum would keep the delay constant.
+pub fn check_growth(wanted: &QueueSettings, given: &BTreeMap<String, String>) -> Result<(), Error> {
+    let Backoff { base_ms, factor_milli, max_ms, .. } = wanted.backoff;
+    let grows = factor_milli > 1_000 && given.contains_key("backoff_factor");
+    if grows && !given.contains_key("backoff_max_ms") && (1..=base_ms).contains(&max_ms) {
+        let expected = format!(
+            "more than backoff_base_ms ({base_ms}), or 0 for 7 days, so that backoff_factor has an \
+             effect"
+        );
+        return Err(Error::invalid("backoff_max_ms", max_ms, &expected));
+    }
+    Ok(())
+}
+
 /// Keeps the delays of an existing queue whose definition is stated again. `wanted` is the result
 /// of the settings in `given`. Up to release 0.3.0, a base implied the factor 1 and no maximum.
 pub fn keep_implied_backoff(

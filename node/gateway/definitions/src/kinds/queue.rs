@@ -4,7 +4,9 @@ use kontiki_amqp::topology::{Arguments, declared_settings, file_declaration, wit
 use kontiki_broker::Error;
 use kontiki_broker::queues::{self, CONSUMED_LABEL, Create, QueueSettings};
 use kontiki_broker::topics::adoption;
-use kontiki_broker::topics::queue_settings::{is_topic_setting, keep_implied_backoff, set, show};
+use kontiki_broker::topics::queue_settings::{
+    check_growth, is_topic_setting, keep_implied_backoff, set, show,
+};
 use kontiki_state::catalog::{
     self, AlterTopic, Catalog, Command, CreateTopic, host, validate_queue_name,
 };
@@ -197,6 +199,10 @@ impl Queue {
             keep_policy(&described(stored), &mut queue, &defaults)?;
             let state = stored.labels.iter().filter(|it| STATE_LABELS.contains(&it.0.as_str()));
             queue.labels.extend(state.map(|(key, value)| (key.clone(), value.clone())));
+        }
+        // The broker gets only the settings that differ, and so may not see a given factor.
+        if stored.is_none_or(|it| it.backoff != queue.backoff) {
+            check_growth(&queue, &given)?;
         }
         self.follow_declaration(stored, &mut queue, &defaults)?;
         let is_adopted = declared(&queue.labels, "adopted").is_object();

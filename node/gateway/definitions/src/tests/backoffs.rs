@@ -52,3 +52,24 @@ async fn a_queue_of_an_earlier_level_keeps_what_its_base_implied() {
     let error = apply(&session, &file("backoff_base_ms = '90s'")[0], false, false).await;
     assert!(error.is_err_and(|it| it.detail.contains("above backoff_max_ms (60000)")));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_factor_without_an_effect_is_refused() {
+    const CAPPED: &str = "backoff_base_ms = '2m', backoff_factor = 2";
+    const REASON: &str = "backoff_max_ms is 60000";
+    let session = start().await;
+    let error = apply(&session, &file(CAPPED)[0], false, false).await;
+    assert!(error.is_err_and(|it| it.detail.contains(REASON)));
+
+    let given = [("backoff_base_ms", "1m"), ("backoff_factor", "2")];
+    let settings = given.iter().map(|it| (it.0.to_owned(), it.1.to_owned())).collect();
+    let queue = "q".to_owned();
+    let create = Create { queue, settings, validate_only: false, if_not_exists: false };
+    let settings = create.settings.clone();
+    assert!(session.create_queue(create).await.is_err_and(|it| it.detail.contains(REASON)));
+
+    let growing = format!("{CAPPED}, backoff_max_ms = 0");
+    assert_eq!(applied(&session, &growing).await, (120_000, 2_000, 0));
+    let error = session.alter_queue("q", settings, vec!["backoff_max_ms".to_owned()], false).await;
+    assert!(error.is_err_and(|it| it.detail.contains(REASON)));
+}

@@ -145,6 +145,7 @@ impl Queues {
             let stored = own.as_ref().unwrap_or(&stored);
             settings::keep_implied_backoff(&mut queue, &create.settings, stored);
         } else {
+            settings::check_growth(&queue, &create.settings)?;
             queue.backoff.check_floor(self.node.feature_level())?;
         }
         permit(&queue)?;
@@ -201,11 +202,11 @@ impl Queues {
                 settings::set(&mut changed, &name, None, &defaults)?;
             }
         }
-        for (name, value) in set {
-            if settings::is_topic_setting(&name) {
-                others.insert(name, value);
+        for (name, value) in &set {
+            if settings::is_topic_setting(name) {
+                others.insert(name.clone(), value.clone());
             } else {
-                settings::set(&mut changed, &name, Some(&value), &defaults)?;
+                settings::set(&mut changed, name, Some(value), &defaults)?;
             }
         }
         // A queue that was adopted at an earlier level has nothing to spare at its next change.
@@ -217,6 +218,7 @@ impl Queues {
         check(name, &changed)?;
         changed.check_level(self.node.feature_level())?;
         if changed.backoff != queue.backoff {
+            settings::check_growth(&changed, &set)?;
             changed.backoff.check_floor(self.node.feature_level())?;
         }
         if dead_letter_target(&changed) != dead_letter_target(&queue) {
