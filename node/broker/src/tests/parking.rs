@@ -28,16 +28,6 @@ impl TestNode {
         }
     }
 
-    /// Runs a redrive until it has examined all messages. Returns the number that it moved.
-    async fn redrive(&self, redrive: Redrive) -> u64 {
-        let mut running = self.session.redrive(redrive).await.expect("the redrive starts");
-        loop {
-            if let (progress, true) = running.step().await.expect("the redrive continues") {
-                return progress.moved;
-            }
-        }
-    }
-
     /// Receives a message and acknowledges it.
     pub(super) async fn take_one(&self, queue: &str) -> String {
         let Message { receipt, body, .. } = self.receive_one(queue).await;

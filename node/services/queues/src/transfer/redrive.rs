@@ -57,7 +57,8 @@ impl Redrive {
     /// Maximum number of messages that are read to authorize a redrive to their origins.
     pub const ORIGINS_MESSAGES_MAX: usize = 100_000;
 
-    /// The headers that an SQS move task removes. They also identify such a task in stored state.
+    /// The headers that an SQS move task removes, so that the next dead-lettering sets them afresh.
+    /// They also identify such a task in stored state.
     pub const SQS_REMOVED_HEADERS: [&str; 3] =
         ["kontiki.dlq.original-id", "kontiki.dlq.original-queue", "kontiki.dlq.original-sent-at"];
 

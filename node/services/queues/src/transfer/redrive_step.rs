@@ -165,6 +165,7 @@ async fn next_step(
         name,
         spec: &task.spec,
         now_ms: shard.time_ms(),
+        reports_moving: all_redrives_wait(shard, queue)?,
         validation: Validation::new(&queues.node),
         matcher: RedriveFilter { filter, turn: YieldBudget::default() },
         counted: RedriveProgress::default(),
@@ -188,12 +189,22 @@ async fn next_step(
     Ok(RedriveStep { redrive, from: task.position, to, counted, moves, failure: None })
 }
 
+/// Whether each of a queue's redrives has waited for its transfers. One of an early feature level
+/// completes while its messages are on their way, and these are not stranded.
+fn all_redrives_wait(shard: &Shard, queue: PartitionId) -> Result<bool, Error> {
+    let (view, space) = shard.view();
+    let tasks = rows::redrives(view.as_ref(), space, queue)?;
+    Ok(tasks.iter().all(|(_, task)| task.in_transfer.is_some()))
+}
+
 struct MessageSelector<'a> {
     queues: &'a Queues,
     name: &'a str,
     spec: &'a RedriveSpec,
     /// The time of the queue's shard.
     now_ms: i64,
+    /// Whether messages that are already in transfer count as stranded.
+    reports_moving: bool,
     validation: Validation<'a>,
     matcher: RedriveFilter,
     counted: RedriveProgress,
@@ -273,9 +284,8 @@ impl MessageSelector<'_> {
             DeliveryState::Kept => return true,
             DeliveryState::Available => true,
             DeliveryState::Scheduled | DeliveryState::Leased => reports_all,
-            // The redrive's own transfers are behind its position. Where redrives do not wait for
-            // their transfers, the message may belong to one that has just completed.
-            DeliveryState::Moving => reports_all && task.in_transfer.is_some(),
+            // The redrive's own transfers are behind its position.
+            DeliveryState::Moving => reports_all && self.reports_moving,
         };
         is_selectable && !(task.has_kept && self.spec.target.is_none() && is_work())
     }
