@@ -105,3 +105,15 @@ async fn a_level_that_cannot_move_scheduled_messages_reports_them() {
     let sqs = Redrive { remove_headers, only_available: true, ..redrive() };
     assert_eq!(node.run_redrive(sqs).await.status, Status::Completed);
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_time_to_live_of_the_source_stays_behind() {
+    let node = node().await;
+    node.create_queue("jobs", &[]).await;
+    node.create_queue("dead", &[("time_to_live_ms", "30s")]).await;
+    node.send("dead", vec![NewMessage { ttl_after_delay: true, ..delayed(1_000) }]).await;
+    node.until("dead", |dead| dead.available == 1).await;
+    assert_eq!(node.run_redrive(redrive()).await.progress.moved, 1);
+    sleep(Duration::from_secs(45)).await;
+    assert_eq!(node.available("jobs").await, 1);
+}

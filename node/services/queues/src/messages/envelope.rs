@@ -49,6 +49,11 @@ pub fn unchanged(record: kontiki_records::Record) -> Record {
     Record { key, value, headers, timestamp_ms: timestamp.max(0) }
 }
 
+/// Returns the expiry time that a message's sender has set, on the wall clock.
+pub(crate) fn sent_expiry_ms(headers: &[Header]) -> Option<i64> {
+    deaths::text(headers, EXPIRES_AT)?.parse().ok()
+}
+
 /// Prepares a record for a move to another queue. Adds no headers, so the record does not grow.
 pub fn bare(record: kontiki_records::Record) -> Record {
     let mut record = unchanged(record);

@@ -19,6 +19,7 @@ use tokio::time::Instant;
 
 use crate::limits::{PROPOSALS_MAX, STEP_TIMEOUT};
 use crate::lookup::unexpected_reply;
+use crate::messages::envelope::sent_expiry_ms;
 use crate::messages::keys::take_bcc;
 use crate::requests::caller_deadline;
 use crate::state::Queues;
@@ -301,10 +302,10 @@ async fn send_to_target(
             None if resets_expiry && route.goal != TransferGoal::Back => None,
             _ if partition == source.queue && !own.is_retried => own.expires_ms,
             // An RPC request that is moved by a redrive expires when its caller stops waiting for
-            // the reply.
+            // the reply. Others keep their sender's time: the row's may be the queue's limit.
             Some(_) => caller_deadline(&record.headers)
-                .map(|at| queues.node.raft.time_at_wall_ms(at))
-                .or(own.own_expiry_ms()),
+                .or_else(|| own.own_expiry_ms().and(sent_expiry_ms(&record.headers)))
+                .map(|at| queues.node.raft.time_at_wall_ms(at)),
             None => None,
         };
         let (plain, is_restored) = (Attributes { number, ..Default::default() }, own.is_restored);
