@@ -27,6 +27,7 @@ use crate::messages::origin::{ORIGIN, origin};
 use crate::messages::receipt::offset_of;
 use crate::requests::caller_deadline;
 use crate::state::Queues;
+use crate::transfer::redrive::Redrive;
 use crate::transfer::redrive_wait::must_wait;
 
 /// Maximum number of messages that a redrive (a bulk move to other queues) examines in one step.
@@ -164,6 +165,7 @@ async fn next_step(
         name,
         spec: &task.spec,
         now_ms: shard.time_ms(),
+        reports_moving: all_redrives_wait(shard, queue)?,
         validation: Validation::new(&queues.node),
         matcher: RedriveFilter { filter, turn: YieldBudget::default() },
         counted: RedriveProgress::default(),
@@ -187,12 +189,22 @@ async fn next_step(
     Ok(RedriveStep { redrive, from: task.position, to, counted, moves, failure: None })
 }
 
+/// Whether each of a queue's redrives has waited for its transfers. One of an early feature level
+/// completes while its messages are on their way, and these are not stranded.
+fn all_redrives_wait(shard: &Shard, queue: PartitionId) -> Result<bool, Error> {
+    let (view, space) = shard.view();
+    let tasks = rows::redrives(view.as_ref(), space, queue)?;
+    Ok(tasks.iter().all(|(_, task)| task.in_transfer.is_some()))
+}
+
 struct MessageSelector<'a> {
     queues: &'a Queues,
     name: &'a str,
     spec: &'a RedriveSpec,
     /// The time of the queue's shard.
     now_ms: i64,
+    /// Whether messages that are already in transfer count as stranded.
+    reports_moving: bool,
     validation: Validation<'a>,
     matcher: RedriveFilter,
     counted: RedriveProgress,
@@ -265,11 +277,15 @@ impl MessageSelector<'_> {
     /// queue's ordinary work alone, and does not report it as stranded.
     fn is_candidate(&self, task: &RedriveTask, message: &Message, state: DeliveryState) -> bool {
         let is_work = || origin(&message.headers, self.name).is_none_or(|it| it == self.name);
+        // An SQS move task ignores what is not available. Other redrives report it at every level.
+        let reports_all =
+            self.spec.selects_all || self.spec.remove_headers != Redrive::SQS_REMOVED_HEADERS;
         let is_selectable = match state {
             DeliveryState::Kept => return true,
             DeliveryState::Available => true,
-            DeliveryState::Scheduled | DeliveryState::Leased => self.spec.selects_all,
-            DeliveryState::Moving => false,
+            DeliveryState::Scheduled | DeliveryState::Leased => reports_all,
+            // The redrive's own transfers are behind its position.
+            DeliveryState::Moving => reports_all && self.reports_moving,
         };
         is_selectable && !(task.has_kept && self.spec.target.is_none() && is_work())
     }
@@ -296,7 +312,13 @@ impl MessageSelector<'_> {
         // Skip a request/reply message whose sender has timed out: the reply would be discarded.
         let is_abandoned = caller_deadline(&message.headers)
             .is_some_and(|until_ms| until_ms <= self.queues.node.wall_ms());
-        if is_abandoned || standing == DeliveryState::Leased || due_ms == Some(0) {
+        let is_movable = match standing {
+            DeliveryState::Available | DeliveryState::Kept => true,
+            // Without `selects_all`, the state machine would not keep the due time.
+            DeliveryState::Scheduled => self.spec.selects_all && due_ms != Some(0),
+            DeliveryState::Leased | DeliveryState::Moving => false,
+        };
+        if is_abandoned || !is_movable {
             self.counted.stranded += 1;
             return None;
         }
