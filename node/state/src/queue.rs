@@ -90,7 +90,7 @@ pub use self::delivery::DeliveryState;
 pub use self::history::{
     ATTEMPTS_KEPT, ERROR_BYTES_MAX, FailedAttempt, FailureHistory, FailureKind,
 };
-pub use self::kept::Kept;
+pub use self::kept::{Kept, KeptReason};
 pub use self::lease::{Acquire, Action, FailureReport, Settlement, StageSettle};
 pub use self::machine::Queues;
 pub use self::message::Message;

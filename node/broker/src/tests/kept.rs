@@ -94,3 +94,28 @@ async fn a_dead_letter_waits_for_its_binding_also_behind_many_that_have_none() {
     node.until("jobs", |it| it.moving == 100).await;
     assert_eq!(node.session.purge_queue("jobs").await.unwrap(), 100);
 }
+
+/// Cancels a redrive of the one kept message of `jobs` while it waits for room.
+async fn cancel_waiting_redrive(node: &TestNode, target: &str) {
+    let cancel = async {
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        node.until("jobs", |it| (it.kept, it.moving) == (0, 1)).await;
+        node.session.cancel_redrive("jobs", 1).await.unwrap();
+    };
+    assert_eq!(tokio::join!(redrive(node, target, ""), cancel).0, (0, 0));
+    let page = node.session.peek("jobs", 0, 10).await.unwrap().messages;
+    assert_eq!(page[0].1, DeliveryState::Kept);
+    assert_eq!(headers(&page[0].0)["kontiki.dlq.reason"], "rejected");
+    assert_eq!(headers(&page[0].0)["kontiki.dlq.error"], "it broke");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_canceled_redrive_to_another_queue_keeps_the_message_again() {
+    let node = node().await;
+    node.create_queue("jobs", &[]).await;
+    node.create_queue("dead", &[("length_max", "1")]).await;
+    node.send_one("dead", b"old".to_vec()).await;
+    reject_one(&node, "poison").await;
+    cancel_waiting_redrive(&node, "dead").await;
+    node.until("jobs", |it| (it.kept, it.available, it.moving) == (1, 0, 0)).await;
+}

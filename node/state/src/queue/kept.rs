@@ -12,6 +12,7 @@
 use kontiki_storage::id::PartitionId;
 use minicbor::{Decode, Encode};
 
+use super::Transfer;
 use super::read::{MISSING_TARGET, NO_ROUTE, NO_TARGET};
 use super::spared::Share;
 
@@ -34,4 +35,43 @@ pub struct Kept {
     /// While messages are kept: the batches below this offset have no unsettled message.
     #[n(3)]
     pub(super) live_from: u64,
+}
+
+/// The reason why a message was kept: a [`Transfer`] without a target.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+#[cbor(index_only)]
+pub enum KeptReason {
+    /// A consumer rejected the message.
+    #[n(0)]
+    Rejected,
+    /// The message's time to live ended.
+    #[n(1)]
+    Expired,
+    /// The queue was full.
+    #[n(2)]
+    MaxLength,
+    /// The message used all its delivery attempts.
+    #[n(3)]
+    AttemptsExhausted,
+}
+
+impl KeptReason {
+    pub(super) fn of(transfer: &Transfer) -> Option<Self> {
+        match transfer {
+            Transfer::Rejected => Some(Self::Rejected),
+            Transfer::Expired => Some(Self::Expired),
+            Transfer::MaxLength => Some(Self::MaxLength),
+            Transfer::AttemptsExhausted => Some(Self::AttemptsExhausted),
+            Transfer::Diverted { .. } | Transfer::Redriven { .. } => None,
+        }
+    }
+
+    pub(super) fn transfer(self) -> Transfer {
+        match self {
+            Self::Rejected => Transfer::Rejected,
+            Self::Expired => Transfer::Expired,
+            Self::MaxLength => Transfer::MaxLength,
+            Self::AttemptsExhausted => Transfer::AttemptsExhausted,
+        }
+    }
 }

@@ -8,7 +8,7 @@ use kontiki_storage::Error;
 use kontiki_storage::id::ShardId;
 use minicbor::{Decode, Encode};
 
-use super::{Shared, Transfer};
+use super::{KeptReason, Shared, Transfer};
 use crate::codec;
 
 const VERSION: u8 = 1;
@@ -73,6 +73,9 @@ pub struct Message {
     /// Whether a redrive is moving this [kept](super::Kept) message to the end of its own queue.
     #[cbor(n(15), with = "crate::codec::unset", has_nil)]
     pub is_retried: bool,
+    /// Why the message was kept, while a redrive moves it. It is kept again if it cannot arrive.
+    #[n(16)]
+    pub kept_for: Option<KeptReason>,
 }
 
 /// The priority class (255 minus the priority) of messages without a priority. They are delivered
@@ -105,6 +108,7 @@ impl Message {
             own_expires_ms: None,
             is_renewed_delivery: false,
             is_retried: false,
+            kept_for: None,
         }
     }
 }

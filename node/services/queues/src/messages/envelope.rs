@@ -187,6 +187,7 @@ mod tests {
             own_expires_ms: None,
             is_renewed_delivery: false,
             is_retried: false,
+            kept_for: None,
         };
         OutboxRow { offset: Offset(7), transfer, message, since_ms: 9_000 }
     }

@@ -67,7 +67,7 @@ enum TransferGoal {
         key: Option<String>,
     },
     /// The message goes back to the queue that it came from, as a last resort. If that queue is
-    /// deleted, the message is dropped.
+    /// deleted, the message is dropped. One that was kept there is kept again.
     Back,
 }
 

@@ -19,7 +19,7 @@ use crate::queue::search::{self, Detached};
 use crate::queue::spared::Share;
 use crate::queue::tracking::StepKind;
 use crate::queue::tracking::page::NewStep;
-use crate::queue::{Kept, Overflow, Transfer};
+use crate::queue::{Kept, KeptReason, Overflow, Transfer};
 use crate::rejection::{QueueBytesExceeded, QueueFull, Rejection};
 use crate::settings::UNLIMITED;
 
@@ -135,6 +135,9 @@ impl QueueUpdate<'_> {
 
     fn unkeep(&mut self, row: &ParkedRow) -> Result<Detached, Error> {
         let mut next = detached(&row.outgoing);
+        // A time to live does not apply to a kept message, and would drop it after a redrive.
+        (next.message.expires_ms, next.message.own_expires_ms) = (None, None);
+        next.message.kept_for = KeptReason::of(&row.outgoing.transfer);
         let offset = next.offset;
         self.ctx.delete(keys::parked(self.ctx.space, self.ctx.id, NO_TARGET, offset.0));
         self.uncount(row);

@@ -122,7 +122,8 @@ pub(super) fn complete(
 ) -> Result<u64, Error> {
     let numbers = parked.first..through.saturating_add(1);
     let range = keys::parked_for(update.ctx.space, update.ctx.id, parked.target, numbers);
-    let (mut left, mut redriven, mut retried) = (0, 0, 0);
+    let is_own_list = parked.target == update.ctx.id;
+    let (mut left, mut redriven, mut returned) = (0, 0, 0);
     for (row_key, row) in update.ctx.scan(range, LIST_MAX)? {
         let parked = ParkedRow::decode(update.ctx.space.shard, &row)?;
         update.ctx.delete(row_key);
@@ -134,13 +135,13 @@ pub(super) fn complete(
             update.queue.state.parked -= 1;
             transferred::finish_transfer(update, &parked.outgoing, dropped)?;
             left += 1;
-            let count =
-                if parked.outgoing.message.is_retried { &mut retried } else { &mut redriven };
+            let is_returned = is_own_list && !parked.outgoing.message.is_retried
+                || transferred::is_kept_again(&parked.outgoing, dropped);
+            let count = if is_returned { &mut returned } else { &mut redriven };
             *count += u64::from(redrive::owns(update, &parked.outgoing.transfer));
         }
     }
-    let is_returned = parked.target == update.ctx.id;
-    redrive::end_transfers(update, redriven, is_returned)?;
-    redrive::end_transfers(update, retried, false)?;
+    redrive::end_transfers(update, returned, true)?;
+    redrive::end_transfers(update, redriven, false)?;
     Ok(left)
 }

@@ -40,12 +40,14 @@ pub(super) fn complete(
 ) -> Result<u64, Error> {
     let (first, next) = (update.queue.state.outbox_first, update.queue.state.outbox_next);
     let end = through.saturating_add(1).min(next).min(first + LIST_MAX as u64);
-    let mut redriven = 0;
+    let (mut redriven, mut returned) = (0, 0);
     for sequence in first..end {
         let outgoing = pop_outbox(update, sequence)?;
-        redriven += u64::from(redrive::owns(update, &outgoing.transfer));
+        let count = if is_kept_again(&outgoing, dropped) { &mut returned } else { &mut redriven };
+        *count += u64::from(redrive::owns(update, &outgoing.transfer));
         finish_transfer(update, &outgoing, dropped)?;
     }
+    redrive::end_transfers(update, returned, true)?;
     redrive::end_transfers(update, redriven, false)?;
     Ok(end.saturating_sub(first))
 }
@@ -104,6 +106,11 @@ pub(super) fn detach(update: &mut QueueUpdate<'_>, offset: Offset) -> Result<Det
     Ok(Detached { offset, message: row.message, base: None })
 }
 
+/// Whether this is a kept message whose redrive has ended without its arrival.
+pub(super) fn is_kept_again(outgoing: &OutboxRow, dropped: Option<DropReason>) -> bool {
+    outgoing.message.kept_for.is_some() && dropped == Some(DropReason::Unroutable)
+}
+
 /// Settles a message in its source queue after it was moved to another queue or dropped. A dead
 /// letter that has nowhere to go may be kept instead.
 pub(super) fn finish_transfer(
@@ -111,7 +118,14 @@ pub(super) fn finish_transfer(
     outgoing: &OutboxRow,
     dropped: Option<DropReason>,
 ) -> Result<(), Error> {
-    let next = detach(update, outgoing.offset)?;
+    let mut next = detach(update, outgoing.offset)?;
+    if is_kept_again(outgoing, dropped)
+        && update.partition.draining_since_ms().is_none()
+        && let Some(reason) = next.message.kept_for.take()
+    {
+        next.message.is_retried = false;
+        return update.keep(&next, reason.transfer(), outgoing.since_ms);
+    }
     if dropped == Some(DropReason::Unroutable) && update.keeps_unroutable(&next, &outgoing.transfer)
     {
         return update.keep(&next, outgoing.transfer.clone(), outgoing.since_ms);

@@ -6,7 +6,10 @@ use super::{Fixture, QUEUE};
 use crate::Rejection;
 use crate::catalog::FeatureLevel;
 use crate::queue::read::{self, MISSING_TARGET, NO_ROUTE};
-use crate::queue::{Action, Attributes, Command, Overflow, Park, QueueSettings, Reply};
+use crate::queue::{
+    Action, Attributes, Command, Overflow, Park, QueueSettings, RedriveMove, RedriveProgress,
+    RedriveSpec, RedriveStep, Reply,
+};
 
 impl Fixture {
     /// Sends one message, and ends its delivery with `action`.
@@ -153,4 +156,24 @@ fn dead_letters_are_kept_when_their_target_is_removed() {
     fixture.alter(once());
     fixture.tick();
     assert_eq!((fixture.kept_and_dropped(), fixture.state().moving()), ((1, 0), 0));
+}
+
+#[test]
+fn a_redrive_does_not_carry_the_expiry_of_a_kept_message() {
+    let mut fixture = Fixture::new(once());
+    let expiring = Attributes { time_to_live_ms: Some(1_000), ..Attributes::default() };
+    fixture.send_with(expiring).unwrap();
+    let grant = fixture.receive(1)[0];
+    fixture.settle(&grant, Action::Reject);
+    let spec = RedriveSpec { target: Some("dead".to_owned()), ..RedriveSpec::default() };
+    fixture.apply(Command::StartRedrive { queue: QUEUE, spec }, &[]).unwrap();
+    let moves = vec![RedriveMove { target: "dead".to_owned(), offsets: vec![Offset(0)] }];
+    let (from, to, counted) = (Offset(0), Offset(1), RedriveProgress::default());
+    let step = RedriveStep { redrive: 1, from, to, counted, moves, failure: None };
+    fixture.apply(Command::StepRedrive { queue: QUEUE, step }, &[]).unwrap();
+    fixture.shard.write();
+    let (rows, space) = (&fixture.shard.rows, fixture.shard.space);
+    let state = read::queue(rows, space, QUEUE).unwrap().unwrap();
+    let outbox = read::outbox(rows, space, QUEUE, &state, 1).unwrap();
+    assert_eq!(outbox[0].1.message.own_expiry_ms(), None);
 }

@@ -72,6 +72,12 @@ pub(crate) async fn retry_parked(
     let is_cancelled = redrive_wait::is_cancelled(shard, queue, &head.outgoing.transfer, refusal)?;
     let step = match done {
         Ok(step) => step,
+        // A kept message needs no room and has no order, so it can always return.
+        Err(_) if is_cancelled && head.outgoing.message.kept_for.is_some() => {
+            let route = TransferRoute { goal: TransferGoal::Back, ..route };
+            let kept = source.loadable(&route, &messages);
+            plan::transfer_batch(queues, &source, &route, kept, DeadLetterHeaders::Omit).await?
+        }
         Err(error) if is_cancelled && !source.returns_on_cancel(queues, &route.goal) => {
             return Box::pin(finish_cancel(queues, shard, queue)).await.and(Err(error));
         }

@@ -216,7 +216,7 @@ async fn remove_from_source(
         // has it.
         counter.inc_by(removed);
     }
-    if !is_manual && source.keeps_unroutable(queues) {
+    if first.outgoing.message.kept_for.is_some() || !is_manual && source.keeps_unroutable(queues) {
         return Ok(Step::done());
     }
     if run.is_cycle {
