@@ -91,7 +91,7 @@ pub(super) async fn transfer_batch(
     queues.node.ensure_current_catalog(Instant::now() + STEP_TIMEOUT).await?;
     let mut run = plan(queues, source, route, loaded.clone()).await?;
     let is_at_least_once = rules::is_at_least_once(&source.settings);
-    let keeps = (is_at_least_once || source.is_live_native())
+    let keeps = (is_at_least_once || source.keeps_unroutable(queues))
         && matches!(route.goal, TransferGoal::Exchange { .. })
         && !route.shared;
     // No binding ends the cycle of a native queue's dead letter, so that does not wait.
