@@ -218,15 +218,26 @@ fn release(
     Ok(ConsumerOutcome::Done { released, is_closed })
 }
 
+/// Whether the queue has messages that prevent a deletion with `if_empty`.
+fn has_messages(update: &QueueUpdate<'_>) -> bool {
+    let state = &update.queue.state;
+    let counts = state.counts();
+    // RabbitMQ counts only ready messages, and its clients rely on that.
+    let has_scheduled = counts.scheduled > 0 && !update.settings.is_amqp();
+    counts.available + state.reserved.messages + state.grace.held > 0
+        || update.can_keep() && (state.kept.usage.messages > 0 || has_scheduled)
+}
+
 fn close(
     update: QueueUpdate<'_>,
     if_unused: bool,
     if_empty: bool,
     revision: Option<u64>,
 ) -> ConsumerOutcome {
+    let is_refused = if_empty && has_messages(&update);
     let state = &mut update.queue.state;
     if !state.consumers.is_closed {
-        if if_empty && state.counts().available + state.reserved.messages + state.grace.held > 0 {
+        if is_refused {
             return ConsumerOutcome::NotEmpty;
         }
         let was_used = revision.is_some_and(|revision| revision != state.consumers.revision);

@@ -41,7 +41,7 @@ fn offsets(grants: &[Grant]) -> Vec<u64> {
 }
 
 impl Fixture {
-    fn change(&mut self, change: ConsumerChange) -> ConsumerOutcome {
+    pub(super) fn change(&mut self, change: ConsumerChange) -> ConsumerOutcome {
         let reply = self.apply(Command::Consumers { queue: QUEUE, change }, &[]);
         let Ok(Reply::Consumers(outcome)) = reply else { panic!("{reply:?}") };
         outcome

@@ -7,7 +7,7 @@ use crate::Rejection;
 use crate::catalog::FeatureLevel;
 use crate::queue::read::{self, MISSING_TARGET, NO_ROUTE};
 use crate::queue::{
-    Action, Attributes, Command, Overflow, Park, QueueSettings, RedriveMove, RedriveProgress,
+    Action, Attributes, Command, ConsumerChange, ConsumerOutcome, Overflow, Park, QueueSettings, RedriveMove, RedriveProgress,
     RedriveSpec, RedriveStep, Reply,
 };
 
@@ -176,4 +176,26 @@ fn a_redrive_does_not_carry_the_expiry_of_a_kept_message() {
     let state = read::queue(rows, space, QUEUE).unwrap().unwrap();
     let outbox = read::outbox(rows, space, QUEUE, &state, 1).unwrap();
     assert_eq!(outbox[0].1.message.own_expiry_ms(), None);
+}
+
+#[test]
+fn kept_and_scheduled_messages_prevent_a_deletion_if_empty() {
+    let is_refused = |fixture: &mut Fixture| {
+        let close = ConsumerChange::Close { if_unused: false, if_empty: true, revision: None };
+        fixture.change(close) == ConsumerOutcome::NotEmpty
+    };
+    let labels = [("amqp.declared".to_owned(), "{}".to_owned())].into();
+    let delayed = Attributes { delay_ms: Some(1_000), ..Attributes::default() };
+    for (settings, is_native) in [(once(), true), (QueueSettings { labels, ..once() }, false)] {
+        let mut fixture = Fixture::new(settings.clone());
+        fixture.send_and(Action::Reject);
+        assert!(is_refused(&mut fixture));
+        let mut fixture = Fixture::new(settings);
+        fixture.send_with(delayed).unwrap();
+        assert_eq!(is_refused(&mut fixture), is_native);
+    }
+    let mut fixture = Fixture::at_level(FeatureLevel::REACQUIRED_LEASES);
+    fixture.create(QUEUE, once());
+    fixture.send_with(delayed).unwrap();
+    assert!(!is_refused(&mut fixture));
 }
