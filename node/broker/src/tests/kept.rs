@@ -119,3 +119,15 @@ async fn a_canceled_redrive_to_another_queue_keeps_the_message_again() {
     cancel_waiting_redrive(&node, "dead").await;
     node.until("jobs", |it| (it.kept, it.available, it.moving) == (1, 0, 0)).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_redrive_into_its_own_full_queue_waits_and_can_be_canceled() {
+    for overflow in ["reject", "drop-head"] {
+        let node = node().await;
+        node.create_queue("jobs", &[("length_max", "1"), ("overflow", overflow)]).await;
+        reject_one(&node, "poison").await;
+        node.send_one("jobs", b"work".to_vec()).await;
+        cancel_waiting_redrive(&node, "").await;
+        node.until("jobs", |it| (it.kept, it.available, it.moving) == (1, 1, 0)).await;
+    }
+}

@@ -100,6 +100,10 @@ fn store(
     // If a queue moves messages to itself, skip the overflow check: they already count toward its
     // limits.
     let is_self_transfer = enqueue.origin.is_some_and(|origin| origin.queue == id);
+    // Kept messages do not, so their redrive needs room.
+    let is_redrive = enqueue.origin.is_some_and(|origin| origin.is_redrive);
+    let needs_room =
+        !is_self_transfer || is_redrive && machine.partitions.level() >= FeatureLevel::KEPT_MESSAGES;
     let has_sizes = machine.partitions.level() >= FeatureLevel::MESSAGE_LIMITS;
     let mut dropped_left = overflow::dropped_max(load);
     if settings.is_limited() && !is_self_transfer {
@@ -119,12 +123,12 @@ fn store(
                 &mut dropped_left,
             )?;
         }
-    } else if enqueue.origin.is_some_and(|origin| origin.is_redrive)
+    } else if is_redrive
         && settings.overflow.evicts()
         && machine.partitions.level() >= FeatureLevel::REDRIVE_WAITS
     {
         limits::check_room(&QueueUpdate::of(machine, context.reborrow(), id)?, arrivals.clone())?;
-    } else if !is_self_transfer && settings.may_reject() {
+    } else if needs_room && settings.may_reject() {
         limits::check(&QueueUpdate::of(machine, context.reborrow(), id)?, arrivals.clone(), alone)?;
     }
     new.sizes = sizes::stored(machine.partitions.level(), enqueue);

@@ -256,6 +256,14 @@ async fn aliases(
     queues.complete_aliases(target, Some(aliases))
 }
 
+/// Whether a full `target` must refuse a redriven message. One that only returns to its queue may
+/// exceed the limits, unless that would evict others.
+fn waits_for_room(source: &Source<'_>, message: &OutboxMessage, target: PartitionId) -> bool {
+    let is_return = target == source.queue && !message.outgoing.message.is_retried;
+    message.outgoing.transfer.explicit_target().is_some()
+        && (!is_return || source.settings.overflow.evicts())
+}
+
 async fn append_to_topic(
     queues: &Arc<Queues>,
     run: &TransferBatch,
@@ -322,7 +330,7 @@ async fn send_to_target(
     let sizes = queues.sizes(partition, records);
     let (first, last) = (&run.messages[0].0, &run.messages[run.messages.len() - 1].0);
     let gapped = SparseRange { through: last.dedup_number, renumbered: route.renumbered };
-    let is_redrive = first.outgoing.transfer.explicit_target().is_some();
+    let is_redrive = waits_for_room(source, first, partition);
     let target_decides = queues.node.supports(FeatureLevel::REDRIVE_WAITS);
     if is_redrive && !target_decides {
         Box::pin(redrive_wait::check_room(queues, &target.name, header)).await?;
