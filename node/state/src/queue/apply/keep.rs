@@ -156,7 +156,7 @@ impl QueueUpdate<'_> {
     /// Refuses a send while the dead letters exceed the queue's limits, unless it drops them.
     pub(super) fn check_kept(&self, more: u64, more_bytes: u32) -> Result<(), Rejection> {
         let (Share { messages, bytes }, queue) = (self.queue.state.kept.usage, self.ctx.id);
-        if more == 0 || self.settings.overflow == Overflow::DropHead || !self.has_kept_excess() {
+        if more == 0 || !self.is_closed_by_kept() {
             return Ok(());
         }
         let limit = self.settings.length_max;
@@ -168,7 +168,17 @@ impl QueueUpdate<'_> {
         })
     }
 
-    pub(super) fn has_kept_excess(&self) -> bool {
+    /// Whether the dead letters make the queue refuse new messages.
+    pub(super) fn is_closed_by_kept(&self) -> bool {
+        self.has_kept_excess() && !self.drops_kept_excess()
+    }
+
+    /// An AMQP client cannot see kept messages, and RabbitMQ would have dropped all of them.
+    fn drops_kept_excess(&self) -> bool {
+        self.settings.overflow == Overflow::DropHead || self.settings.is_amqp()
+    }
+
+    fn has_kept_excess(&self) -> bool {
         let Share { messages, bytes } = self.queue.state.kept.usage;
         exceeds(messages, self.settings.length_max) || exceeds(bytes, self.settings.bytes_max)
     }
@@ -257,8 +267,9 @@ pub(super) fn review(update: &mut QueueUpdate<'_>, left: &mut u32) -> Result<Opt
         .state
         .spared
         .filter(|_| update.queue.state.exempt_limits(&update.settings).any());
+    let drops = update.has_kept_excess() && update.drops_kept_excess();
     for (index, from) in [spared.map_or(0, |it| it.end), 0, 0].into_iter().enumerate() {
-        while update.settings.overflow == Overflow::DropHead
+        while drops
             && update.has_kept_excess()
             && let Some(entry) = first(update, index, from..u64::MAX)?
         {

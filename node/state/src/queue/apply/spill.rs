@@ -22,7 +22,7 @@ pub(super) fn apply(
     machine.partitions.live(queue)?.kind.queue().ok_or(Rejection::NotAQueue(queue))?;
     sizes::check(machine.partitions.level(), enqueue)?;
     // The sender was refused, so it still has these messages.
-    if QueueUpdate::of(machine, context.reborrow(), queue)?.has_kept_excess() {
+    if QueueUpdate::of(machine, context.reborrow(), queue)?.is_closed_by_kept() {
         return Ok(Reply::Diverted { messages: 0 });
     }
     let append = Append { partition: queue, payload, header, leader_term: None };

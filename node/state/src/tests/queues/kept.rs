@@ -199,3 +199,12 @@ fn kept_and_scheduled_messages_prevent_a_deletion_if_empty() {
     fixture.send_with(delayed).unwrap();
     assert!(!is_refused(&mut fixture));
 }
+
+#[test]
+fn kept_messages_never_close_an_amqp_queue() {
+    let labels = [("amqp.declared".to_owned(), r#"{"kind":"quorum"}"#.to_owned())].into();
+    let mut fixture = Fixture::new(QueueSettings { labels, length_max: 2, ..once() });
+    (0..4).for_each(|_| fixture.send_and(FAILED));
+    fixture.tick();
+    assert_eq!((fixture.kept_offsets(), fixture.kept_and_dropped()), (vec![2, 3], (2, 2)));
+}
