@@ -2,7 +2,7 @@
 //!
 //! | module | purpose |
 //! |---|---|
-//! | `outbox`, `transfers` | transfer dead letters |
+//! | `outbox`, `routing`, `transfers` | transfer dead letters |
 //! | `redrive`, `redrive_runner`, `redrive_step` | move messages at an operator's request |
 //! | `redrive_wait`, `origins` | redrives with a full target; the default targets of a redrive |
 
@@ -12,4 +12,5 @@ pub(crate) mod redrive;
 pub(crate) mod redrive_runner;
 pub(crate) mod redrive_step;
 pub(crate) mod redrive_wait;
+mod routing;
 pub(crate) mod transfers;

@@ -25,6 +25,7 @@ use crate::limits::PROPOSALS_MAX;
 use crate::state::Queues;
 use crate::transfer::outbox;
 use crate::transfer::outbox::{MISSING_TARGET, NO_ROUTE, ParkedCursor, Step, TRANSFER_BATCH_MAX};
+use crate::transfer::routing::Routing;
 
 /// The longest pause between two scans for messages to move.
 const PAUSE_MAX: Duration = Duration::from_millis(500);
@@ -67,6 +68,7 @@ pub(crate) async fn run(queues: &Arc<Queues>) {
             let is_changing = catalog.borrow_and_update().has_changed();
             if std::mem::replace(&mut was_changing, is_changing) && !is_changing {
                 state.retries.reset_backoff(|source| has_destination(queues, source));
+                state.retries.start_passes(|source| Routing::of(queues, source));
             }
             std::mem::take(&mut *queues.parked.changed())
                 .into_iter()
@@ -286,6 +288,8 @@ struct TargetState {
     pause: Duration,
     /// The remaining passes over all dead letters without a route. Other retries read the oldest.
     passes: u8,
+    /// The routing for which the latest pass was started; `None` until the catalog changes.
+    routing: Option<Box<Routing>>,
 }
 
 impl ParkedTargets {
@@ -302,7 +306,14 @@ impl ParkedTargets {
             // Retry at once, because messages that had another target have not tried this one yet.
             due.insert((Instant::now(), target));
             let (sources, last) = (BTreeMap::new(), PartitionId(0));
-            TargetState { sources, last, batch_size: 1, pause: Duration::ZERO, passes: 1 }
+            TargetState {
+                sources,
+                last,
+                batch_size: 1,
+                pause: Duration::ZERO,
+                passes: 1,
+                routing: None,
+            }
         });
         let is_new = !queue.sources.contains_key(&source);
         queue.sources.entry(source).or_insert(0);
@@ -312,18 +323,26 @@ impl ParkedTargets {
     /// Shortens the pause to the first one for the source queues that lacked a destination and now
     /// have one.
     fn reset_backoff(&mut self, has_destination: impl Fn(PartitionId) -> bool) {
-        for (_, queue) in
-            self.queues.iter_mut().filter(|(it, _)| it.1.is_some_and(&has_destination))
-        {
-            // A running pass may be beyond the dead letters that now have a route.
-            queue.passes = 1 + u8::from(queue.passes > 0);
-        }
         for (mut at, target) in std::mem::take(&mut self.due) {
             if target.1.is_some_and(&has_destination) {
                 let queue = self.queues.get_mut(&target).expect("every due target has an entry");
                 at -= std::mem::take(&mut queue.pause).saturating_sub(self.backoff.first);
             }
             self.due.insert((at, target));
+        }
+    }
+
+    /// Starts a pass for the source queues whose routing has changed. A pass reads every waiting
+    /// dead letter, which is too much work for other catalog changes.
+    fn start_passes(&mut self, routing_of: impl Fn(PartitionId) -> Routing) {
+        let waiting = self.queues.iter_mut().filter(|(it, _)| it.0 == NO_ROUTE);
+        for (source, queue) in waiting.filter_map(|(it, queue)| Some((it.1?, queue))) {
+            let routing = routing_of(source);
+            if queue.routing.as_deref() != Some(&routing) {
+                queue.routing = Some(Box::new(routing));
+                // A running pass may be beyond the dead letters that now have a route.
+                queue.passes = 1 + u8::from(queue.passes > 0);
+            }
         }
     }
 
@@ -471,6 +490,18 @@ mod tests {
         for (has_destination, pause) in [(false, 8 * FIRST), (true, FIRST), (true, FIRST)] {
             retries.reset_backoff(|_| has_destination);
             assert_eq!(retries.next_at(), Some(at + pause));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_unrelated_catalog_change_starts_no_pass() {
+        let (mut retries, target) = (retries(), (NO_ROUTE, Some(ONE)));
+        retries.add(target, ONE);
+        for is_pass in [true, true, false, false] {
+            retries.start_passes(|_| Routing::default());
+            let at = retries.next_at().unwrap();
+            assert_eq!(retries.next(at).unwrap().2.has_new_routes, is_pass);
+            retries.finish(target, ONE, Err(()), at);
         }
     }
 

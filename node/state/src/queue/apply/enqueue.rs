@@ -102,8 +102,8 @@ fn store(
     let is_self_transfer = enqueue.origin.is_some_and(|origin| origin.queue == id);
     // Kept messages do not, so their redrive needs room.
     let is_redrive = enqueue.origin.is_some_and(|origin| origin.is_redrive);
-    let needs_room =
-        !is_self_transfer || is_redrive && machine.partitions.level() >= FeatureLevel::KEPT_MESSAGES;
+    let needs_room = !is_self_transfer
+        || is_redrive && machine.partitions.level() >= FeatureLevel::KEPT_MESSAGES;
     let has_sizes = machine.partitions.level() >= FeatureLevel::MESSAGE_LIMITS;
     let mut dropped_left = overflow::dropped_max(load);
     if settings.is_limited() && !is_self_transfer {

@@ -7,8 +7,8 @@ use crate::Rejection;
 use crate::catalog::FeatureLevel;
 use crate::queue::read::{self, MISSING_TARGET, NO_ROUTE};
 use crate::queue::{
-    Action, Attributes, Command, ConsumerChange, ConsumerOutcome, Overflow, Park, QueueSettings, RedriveMove, RedriveProgress,
-    RedriveSpec, RedriveStep, Reply,
+    Action, Attributes, Command, ConsumerChange, ConsumerOutcome, Overflow, Park, QueueSettings,
+    RedriveMove, RedriveProgress, RedriveSpec, RedriveStep, Reply,
 };
 
 impl Fixture {

@@ -242,7 +242,8 @@ async fn plan(
         let is_first = run.messages.is_empty();
         let own = route.parked.filter(|_| route.shared).and_then(|queue| target_at(queues, queue));
         let stays = route.goal == TransferGoal::Back && message.outgoing.message.kept_for.is_some();
-        let mut targets: Vec<Target> = fixed.iter().filter(|_| !stays).cloned().chain(own).collect();
+        let mut targets: Vec<Target> =
+            fixed.iter().filter(|_| !stays).cloned().chain(own).collect();
         if let TransferGoal::Exchange { name, key } = &route.goal {
             // Binding filters must not see the BCC keys. The queue's own key replaces them.
             let bcc = keys::take_bcc(&mut record.headers);
