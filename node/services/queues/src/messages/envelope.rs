@@ -76,8 +76,9 @@ pub fn envelope(
     record: kontiki_records::Record,
 ) -> Record {
     let target = outgoing.transfer.explicit_target();
-    // A redrive keeps due and expiry times.
-    let mut record = if target.is_some() { unchanged(record) } else { bare(record) };
+    // A redrive keeps due and expiry times, except those of a kept message.
+    let keeps_times = target.is_some() && outgoing.message.kept_for.is_none();
+    let mut record = if keeps_times { unchanged(record) } else { bare(record) };
     let headers = &mut record.headers;
     headers.retain(|header| header.name != SENT_AT.as_bytes());
     // The copies that a delay queue's exchange makes are new to their consumers, and must differ.
