@@ -6,7 +6,10 @@ use super::{Fixture, QUEUE};
 use crate::Rejection;
 use crate::catalog::FeatureLevel;
 use crate::queue::read::{self, MISSING_TARGET, NO_ROUTE};
-use crate::queue::{Action, Attributes, Command, Overflow, Park, QueueSettings, Reply};
+use crate::queue::{
+    Action, Attributes, Command, ConsumerChange, ConsumerOutcome, Overflow, Park, QueueSettings,
+    RedriveMove, RedriveProgress, RedriveSpec, RedriveStep, Reply,
+};
 
 impl Fixture {
     /// Sends one message, and ends its delivery with `action`.
@@ -153,4 +156,55 @@ fn dead_letters_are_kept_when_their_target_is_removed() {
     fixture.alter(once());
     fixture.tick();
     assert_eq!((fixture.kept_and_dropped(), fixture.state().moving()), ((1, 0), 0));
+}
+
+#[test]
+fn a_redrive_does_not_carry_the_expiry_of_a_kept_message() {
+    let mut fixture = Fixture::new(once());
+    let expiring = Attributes { time_to_live_ms: Some(1_000), ..Attributes::default() };
+    fixture.send_with(expiring).unwrap();
+    let grant = fixture.receive(1)[0];
+    fixture.settle(&grant, Action::Reject);
+    let spec = RedriveSpec { target: Some("dead".to_owned()), ..RedriveSpec::default() };
+    fixture.apply(Command::StartRedrive { queue: QUEUE, spec }, &[]).unwrap();
+    let moves = vec![RedriveMove { target: "dead".to_owned(), offsets: vec![Offset(0)] }];
+    let (from, to, counted) = (Offset(0), Offset(1), RedriveProgress::default());
+    let step = RedriveStep { redrive: 1, from, to, counted, moves, failure: None };
+    fixture.apply(Command::StepRedrive { queue: QUEUE, step }, &[]).unwrap();
+    fixture.shard.write();
+    let (rows, space) = (&fixture.shard.rows, fixture.shard.space);
+    let state = read::queue(rows, space, QUEUE).unwrap().unwrap();
+    let outbox = read::outbox(rows, space, QUEUE, &state, 1).unwrap();
+    assert_eq!(outbox[0].1.message.own_expiry_ms(), None);
+}
+
+#[test]
+fn kept_and_scheduled_messages_prevent_a_deletion_if_empty() {
+    let is_refused = |fixture: &mut Fixture| {
+        let close = ConsumerChange::Close { if_unused: false, if_empty: true, revision: None };
+        fixture.change(close) == ConsumerOutcome::NotEmpty
+    };
+    let labels = [("amqp.declared".to_owned(), "{}".to_owned())].into();
+    let delayed = Attributes { delay_ms: Some(1_000), ..Attributes::default() };
+    for (settings, is_native) in [(once(), true), (QueueSettings { labels, ..once() }, false)] {
+        let mut fixture = Fixture::new(settings.clone());
+        fixture.send_and(Action::Reject);
+        assert!(is_refused(&mut fixture));
+        let mut fixture = Fixture::new(settings);
+        fixture.send_with(delayed).unwrap();
+        assert_eq!(is_refused(&mut fixture), is_native);
+    }
+    let mut fixture = Fixture::at_level(FeatureLevel::REACQUIRED_LEASES);
+    fixture.create(QUEUE, once());
+    fixture.send_with(delayed).unwrap();
+    assert!(!is_refused(&mut fixture));
+}
+
+#[test]
+fn kept_messages_never_close_an_amqp_queue() {
+    let labels = [("amqp.declared".to_owned(), r#"{"kind":"quorum"}"#.to_owned())].into();
+    let mut fixture = Fixture::new(QueueSettings { labels, length_max: 2, ..once() });
+    (0..4).for_each(|_| fixture.send_and(FAILED));
+    fixture.tick();
+    assert_eq!((fixture.kept_offsets(), fixture.kept_and_dropped()), (vec![2, 3], (2, 2)));
 }

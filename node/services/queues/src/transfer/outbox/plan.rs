@@ -91,7 +91,7 @@ pub(super) async fn transfer_batch(
     queues.node.ensure_current_catalog(Instant::now() + STEP_TIMEOUT).await?;
     let mut run = plan(queues, source, route, loaded.clone()).await?;
     let is_at_least_once = rules::is_at_least_once(&source.settings);
-    let keeps = (is_at_least_once || source.is_live_native())
+    let keeps = (is_at_least_once || source.keeps_unroutable(queues))
         && matches!(route.goal, TransferGoal::Exchange { .. })
         && !route.shared;
     // No binding ends the cycle of a native queue's dead letter, so that does not wait.
@@ -241,7 +241,9 @@ async fn plan(
     for LoadedMessage { message, mut record, mut stripped } in loaded {
         let is_first = run.messages.is_empty();
         let own = route.parked.filter(|_| route.shared).and_then(|queue| target_at(queues, queue));
-        let mut targets: Vec<Target> = fixed.iter().cloned().chain(own).collect();
+        let stays = route.goal == TransferGoal::Back && message.outgoing.message.kept_for.is_some();
+        let mut targets: Vec<Target> =
+            fixed.iter().filter(|_| !stays).cloned().chain(own).collect();
         if let TransferGoal::Exchange { name, key } = &route.goal {
             // Binding filters must not see the BCC keys. The queue's own key replaces them.
             let bcc = keys::take_bcc(&mut record.headers);
