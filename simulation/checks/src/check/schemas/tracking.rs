@@ -28,7 +28,14 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
     // The consumers whose rejection may have been applied at a feature level that drops messages.
     let early = entries(evidence).filter_map(|(op, call, _)| match call {
         Call::Settle(consumer, _) if op.invoked < evidence.kept_messages_from => Some(*consumer),
-        _ => None,
+        Call::Register { .. }
+        | Call::Delete { .. }
+        | Call::Get(_)
+        | Call::Describe(_)
+        | Call::Send { .. }
+        | Call::Receive(_)
+        | Call::Settle(..)
+        | Call::Find(_) => None,
     });
     let early: BTreeSet<u64> = early.collect();
     let mut messages: BTreeMap<u64, Seen<'_>> = BTreeMap::new();
