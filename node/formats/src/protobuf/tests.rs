@@ -420,7 +420,7 @@ fn valid_messages_are_decoded() {
         schema.to_json(ORDER, Standard).unwrap(),
         concat!(
             r#"{"n":"x","id":"7","lines":{"k":{"sizes":[-1,2]}},"#,
-            r#""at":"1970-01-01T00:01:00Z","state":"NEW"}"#
+            r#""at":"1970-01-01T00:01:00Z","state":"NEW","@unknown":"eAE="}"#
         )
     );
     assert_eq!(schema.validate_message(&ORDER[1..]), Ok(()));
