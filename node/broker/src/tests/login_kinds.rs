@@ -107,7 +107,6 @@ async fn no_token_reaches_a_user_that_has_or_had_an_access_key() {
     let shards = node.broker.node();
     shards.call_catalog(Command::AlterUser(alter), shards.default_deadline()).await.unwrap();
     assert_eq!(readable(&node, "ann", token()).await, "");
-    assert_eq!(authenticator(&node).user_access("ann").user.unwrap().origin, Some(Origin::Local));
     node.session.delete_access_key("ann".into(), "Kold".into()).await.unwrap();
     assert_eq!(readable(&node, "ann", token()).await, "");
 }

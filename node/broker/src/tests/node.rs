@@ -138,6 +138,14 @@ pub(super) fn record(value: &[u8]) -> Record {
 }
 
 impl TestNode {
+    /// Advances both the wall clock and Tokio's.
+    pub(super) async fn pass(&self, seconds: u32) {
+        for _ in 0..seconds {
+            self.time_ms.fetch_add(1_000, Ordering::SeqCst);
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+    }
+
     pub(super) fn new(base: testing::TestNode, disk: Disk, time_ms: Arc<AtomicI64>) -> Self {
         Self { broker: base.broker.clone(), session: base.session(), base, disk, time_ms }
     }

@@ -124,9 +124,9 @@ async fn a_bound_topic_stores_each_deduplication_id_once_within_five_minutes() {
     assert_eq!(duplicates(false, &["a", "-", "b", "a", "-"]).await, "a");
     assert_eq!(duplicates(true, &["c", "-", "b", "c", "d"]).await, "bc");
     assert_eq!(duplicates(false, &["a", "d", "e"]).await, "ad");
-    tokio::time::sleep(Duration::from_secs(290)).await;
+    node.pass(290).await;
     assert_eq!(duplicates(false, &["a", "d", "e"]).await, "ade");
-    tokio::time::sleep(Duration::from_secs(20)).await;
+    node.pass(20).await;
     assert_eq!(duplicates(false, &["a"]).await + &duplicates(true, &["a", "b"]).await, "a");
     let fetched = node.fetch("log", &[(0, 0)], Duration::ZERO).await.remove(0).unwrap();
     let values: Vec<_> = records(&fetched.batches).into_iter().map(|(.., value)| value).collect();

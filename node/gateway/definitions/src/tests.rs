@@ -168,8 +168,8 @@ async fn only_a_change_that_can_drop_data_needs_consent() {
         ("attempts_max = 5", "attempts_max = 2, time_to_live_ms = 9, length_max = 1", false),
         ("attempts_max = 5", "length_max = 1, overflow = 'drop-head'", true),
         ("dead_letter = 'failed'", "delay_ms = 1", true),
-        ("backoff_base_ms = '1s', backoff_factor = 2", "backoff_base_ms = 100", false),
-        ("backoff_base_ms = '1s', backoff_factor = 2,", "", false),
+        ("backoff_base_ms = '1s', backoff_factor = 3", "backoff_base_ms = 100", false),
+        ("backoff_base_ms = '1s', backoff_factor = 3,", "", false),
         (
             "'label.team' = 'shop', message_bytes_max = '2MiB'",
             "'backoff.class.a' = 'base=5'",

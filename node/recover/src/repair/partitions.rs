@@ -45,7 +45,7 @@ pub(super) fn create_missing(
                 topic: topic.topic,
                 settings: topic.settings(),
                 settings_version: topic.settings_version,
-                queue: topic.queue.as_deref().cloned().map(QueueSettings::without_labels),
+                queue: topic.queue.as_deref().cloned().map(QueueSettings::for_shard),
                 level: cluster.catalog.machine.feature_level(),
             };
             let reason = match state.execute(create) {

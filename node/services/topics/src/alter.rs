@@ -67,7 +67,7 @@ impl Topics {
         alter: AlterTopic,
         deadline: Instant,
     ) -> Result<Option<Settings>, Error> {
-        let (node, queue) = (&self.node, alter.queue.clone().map(QueueSettings::without_labels));
+        let (node, queue) = (&self.node, alter.queue.clone().map(QueueSettings::for_shard));
         let entity = Entity::new(queue.is_some());
         let command = Command::AlterTopic(alter);
         let proposal = node.propose_to_catalog(command, RetryPolicy::IfNotApplied, deadline).await;

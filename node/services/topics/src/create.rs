@@ -351,7 +351,7 @@ impl Topics {
             topic,
             settings: settings.clone(),
             settings_version,
-            queue: queue.clone().map(QueueSettings::without_labels),
+            queue: queue.clone().map(QueueSettings::for_shard),
             level,
         };
         let created = self.propose_to_partitions(

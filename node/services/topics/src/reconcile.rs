@@ -46,6 +46,8 @@ struct Reconciler {
     /// Shards that are known to have no leftover rows of deleted partitions.
     without_markers: BTreeSet<ShardId>,
     next_full_scan: Option<Instant>,
+    /// The feature level of the last full scan. A new level can need more of the settings.
+    level: Option<FeatureLevel>,
 }
 
 /// The state that a partition should have according to the catalog.
@@ -70,7 +72,9 @@ impl Reconciler {
         let term = |shard: &Shard| (shard.id(), shard.role().term);
         let terms: BTreeMap<ShardId, u64> = shards.iter().map(term).collect();
         let now = Instant::now();
-        if self.next_full_scan.is_none_or(|at| at <= now) {
+        let level = node.shard_level();
+        if self.next_full_scan.is_none_or(|at| at <= now) || self.level != level {
+            self.level = level;
             self.next_full_scan = Some(now + FULL_SCAN_INTERVAL);
             self.known.clear();
             self.without_markers.clear();
@@ -100,8 +104,9 @@ impl Reconciler {
             let mut items = changed.remove(&shard.id()).unwrap_or_default();
             items.retain(|item| !drains.is_tracked(shard.id(), item.partition));
             items.extend(node.catalog.read(|catalog| draining(catalog, &waiting)));
-            if since != Some(version) {
-                settled &= raise_feature_level(node, shard).await;
+            // A shard below the cluster's level would ignore a part of the settings.
+            if since != Some(version) && !raise_feature_level(node, shard).await {
+                (settled, self.level) = (false, None);
             }
             settled &= self.reconcile_shard(node, shard, drains, &items).await;
             let floor = self.first_missing(shard.id(), &items).unwrap_or(next_partition);
@@ -282,13 +287,18 @@ async fn create_or_update(
         return Ok(false);
     };
     let partition = item.partition;
+    let stored = found.as_ref().and_then(|state| state.kind.queue());
+    let lacks_labels = node.supports(FeatureLevel::KEPT_MESSAGES)
+        && stored.zip(queue.as_ref()).is_some_and(|(stored, new)| stored.lacks_labels_of(new));
     let command = match found {
         Some(state) if state.is_moving() => return Ok(false),
         Some(state) if !state.is_live() => {
             tracing::warn!(%partition, "partition is deleted, but its topic is still active");
             return Ok(true);
         }
-        Some(state) if state.settings_version >= settings_version => return Ok(true),
+        Some(state) if state.settings_version >= settings_version && !lacks_labels => {
+            return Ok(true);
+        }
         Some(_) => {
             partition::Command::UpdateSettings { partition, settings, settings_version, queue }
         }
@@ -314,7 +324,7 @@ fn settings(
         let topic = catalog.topic(topic).filter(|topic| topic.is_active());
         let topic = topic.filter(|topic| topic.settings_version == version);
         topic.map(|topic| {
-            (topic.settings(), topic.queue.as_deref().cloned().map(QueueSettings::without_labels))
+            (topic.settings(), topic.queue.as_deref().cloned().map(QueueSettings::for_shard))
         })
     })
 }

@@ -69,8 +69,8 @@ impl User {
         self
     }
 
-    /// Returns this user of `cluster` with the origin that logins go by. Earlier releases stored
-    /// users with an access key as external, and `apply` must keep doing so when it raises a level.
+    /// Returns this user of `cluster` with an origin that keeps tokens out even without its access
+    /// keys, which a backup omits. Earlier releases stored users with a key as external.
     #[must_use]
     pub(super) fn with_effective_origin(self, cluster: &Cluster) -> Self {
         let mut user = self.with_origin(cluster);
@@ -100,11 +100,11 @@ impl User {
 }
 
 impl Catalog {
-    /// Returns `user` with the origin that logins go by.
+    /// Returns `user` [with an origin](User::with_origin).
     #[must_use]
     pub fn with_origin(&self, user: &Arc<User>) -> Arc<User> {
-        match self.cluster().filter(|_| user.origin.is_none_or(|it| it == Origin::External)) {
-            Some(cluster) => Arc::new(User::clone(user).with_effective_origin(cluster)),
+        match self.cluster().filter(|_| user.origin.is_none()) {
+            Some(cluster) => Arc::new(User::clone(user).with_origin(cluster)),
             None => Arc::clone(user),
         }
     }

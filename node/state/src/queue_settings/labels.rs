@@ -1,7 +1,5 @@
 //! Labels of a queue: free-form metadata, such as tags, policies and declared arguments. Only
-//! clients and gateways read them.
-
-use std::collections::BTreeMap;
+//! clients and gateways read them, except for the AMQP declaration in `declaration`.
 
 use super::QueueSettings;
 use crate::name::check_long_name;
@@ -16,13 +14,6 @@ impl QueueSettings {
     /// Returns the total size of all label keys and values, in bytes.
     pub fn label_bytes(&self) -> usize {
         self.labels.iter().map(|(key, value)| key.len() + value.len()).sum()
-    }
-
-    /// Returns the settings without the client-defined metadata in `labels`. Data shards store this
-    /// smaller form, because they rewrite the settings with every record batch.
-    #[must_use]
-    pub fn without_labels(self) -> Self {
-        Self { labels: BTreeMap::new(), ..self }
     }
 
     pub(super) fn validate_labels(&self) -> Result<(), Rejection> {

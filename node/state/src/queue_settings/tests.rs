@@ -155,7 +155,7 @@ fn labels_are_bounded_and_stay_out_of_shards() {
     };
     assert_eq!(with(65_535).validate(), Ok(()));
     assert!(with(65_536).validate().unwrap_err().to_string().contains("at most 65536 bytes"));
-    assert_eq!(with(1).without_labels(), QueueSettings::default());
+    assert_eq!(with(1).for_shard(), QueueSettings::default());
 }
 
 #[test]

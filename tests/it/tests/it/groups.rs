@@ -351,7 +351,11 @@ async fn a_partition_without_a_leader_does_not_block_the_first_start() {
         }
         // The consumer is not polled meanwhile, so the record precedes any end that it looks up.
         write(client.clone(), partition..partition + 1).await;
-        let fetched = next(&mut consumer).await;
+        let mut fetched = next(&mut consumer).await;
+        // The node's other partitions start at their oldest records too.
+        while fetched.partition != partition && leaders.contains(&(fetched.partition, victim)) {
+            fetched = next(&mut consumer).await;
+        }
         assert_eq!((fetched.partition, fetched.records[0].offset), (partition, first));
     }
 }

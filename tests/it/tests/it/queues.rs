@@ -229,6 +229,8 @@ async fn messages_are_deduplicated_dead_lettered_and_redriven() {
         }
         let back = receive(&admin, &queue, 1, WAIT_MS).await;
         assert_eq!(bodies(&back), ["poison"]);
+        // The next redrive of this queue would examine a leased message too.
+        assert_eq!(acknowledge(&admin, &queue, &back).await, [None]);
         let error = admin.redrive(redrive("headers.", false), |_| {}).await.unwrap_err();
         assert_eq!(error.kind, v1::ErrorKind::Invalid);
         assert!(error.message.contains("filter: "), "{error}");

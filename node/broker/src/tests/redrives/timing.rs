@@ -20,11 +20,11 @@ fn expiring(time_to_live_ms: i64) -> NewMessage {
 async fn a_moved_message_keeps_its_due_and_expiry_times() {
     let node = two_queues().await;
     node.send("dead", vec![expiring(20_000), delayed(30_000)]).await;
-    sleep(Duration::from_secs(10)).await;
+    node.pass(10).await;
     let task = node.run_redrive(redrive()).await;
     assert_eq!((task.status, task.progress.moved), (Status::Completed, 2));
     for (seconds, expected) in [(5, (1, 1, 0)), (12, (0, 1, 1)), (20, (1, 0, 1))] {
-        sleep(Duration::from_secs(seconds)).await;
+        node.pass(seconds).await;
         let jobs = node.session.describe_queue("jobs").await.unwrap();
         assert_eq!((jobs.available, jobs.scheduled, jobs.totals.dropped), expected);
     }

@@ -280,7 +280,7 @@ async fn a_transaction_whose_copies_exceed_a_native_unit_is_atomic() {
 async fn a_transaction_beyond_the_staging_limit_stores_nothing() {
     let node = TestNode::start().await;
     let mut client = node.connect().await;
-    let queues: Vec<_> = (0..128).map(|number| format!("q{number}")).collect();
+    let queues: Vec<_> = (0..64).map(|number| format!("q{number}")).collect();
     for queue in &queues {
         client.declare(queue, &[]).await;
     }
@@ -288,7 +288,7 @@ async fn a_transaction_beyond_the_staging_limit_stores_nothing() {
     let headers = table(&[("CC", AMQPValue::FieldArray(keys.into()))]);
     let properties = BasicProperties::default().with_headers(headers);
     client.select().await;
-    for _ in 0..8 {
+    for _ in 0..16 {
         client.publish_with("q", properties.clone(), &"x".repeat(1 << 20)).await;
     }
     send!(client, Tx, tx::Commit);

@@ -109,7 +109,7 @@ async fn a_move_task_ignores_invisible_messages_and_fails_for_those_without_a_so
     let arn = |name: &str| format!("arn:aws:sqs:us-east-1:000000000000:{name}");
     node.call("CreateQueue", json!({"QueueName": "dead"})).await.json();
     let policy = json!({"deadLetterTargetArn": arn("dead"), "maxReceiveCount": 1}).to_string();
-    let jobs = json!({"QueueName": "jobs", "Attributes": {"RedrivePolicy": policy}});
+    let jobs = json!({"QueueName": "work", "Attributes": {"RedrivePolicy": policy}});
     node.call("CreateQueue", jobs).await.json();
     for delay in [0, 0, 900] {
         call(&node, "dead", "SendMessage", json!({"MessageBody": "x", "DelaySeconds": delay}))
@@ -121,7 +121,7 @@ async fn a_move_task_ignores_invisible_messages_and_fails_for_those_without_a_so
         async || node.call("ListMessageMoveTasks", &source).await.json()["Results"][0].take();
     for (destination, status, reason, moved) in [
         (String::new(), "FAILED", Some("CouldNotDetermineMessageSource"), 0),
-        (arn("jobs"), "COMPLETED", None, 1),
+        (arn("work"), "COMPLETED", None, 1),
     ] {
         let start = json!({"SourceArn": arn("dead"), "DestinationArn": destination});
         node.call("StartMessageMoveTask", start).await.json();

@@ -22,7 +22,11 @@ pub(super) fn apply(
     queue: Option<&QueueSettings>,
 ) -> Result<Reply, ApplyError> {
     let current = machine.live(partition)?;
-    if settings_version <= current.settings_version {
+    // Earlier releases sent the same version without its labels.
+    let adds_labels = settings_version == current.settings_version
+        && machine.level >= FeatureLevel::KEPT_MESSAGES
+        && current.kind.queue().zip(queue).is_some_and(|(old, new)| old.lacks_labels_of(new));
+    if settings_version <= current.settings_version && !adds_labels {
         // Updates can arrive out of order: ignore an older version.
         return Ok(Reply::SettingsUpdated { settings_version: current.settings_version });
     }

@@ -223,7 +223,7 @@ fn has_messages(update: &QueueUpdate<'_>) -> bool {
     let state = &update.queue.state;
     let counts = state.counts();
     // RabbitMQ counts only ready messages, and its clients rely on that.
-    let has_scheduled = counts.scheduled > 0 && !update.settings.is_amqp();
+    let has_scheduled = counts.scheduled > 0 && !update.settings.has_amqp_rules();
     counts.available + state.reserved.messages + state.grace.held > 0
         || update.can_keep() && (state.kept.usage.messages > 0 || has_scheduled)
 }

@@ -60,7 +60,8 @@ impl QueueUpdate<'_> {
         self.can_keep()
             && transfer.explicit_target().is_none()
             && self.partition.draining_since_ms().is_none()
-            && (!self.settings.is_amqp() || is_exhausted && self.is_kept_failure(next, transfer))
+            && (!self.settings.has_amqp_rules()
+                || is_exhausted && self.is_kept_failure(next, transfer))
     }
 
     /// Keeps a message whose bytes no longer count. It became a dead letter at `since_ms`.
@@ -91,7 +92,7 @@ impl QueueUpdate<'_> {
     ) -> Result<Option<u64>, Error> {
         let waits = matches!(targets, [list] if LISTS.contains(list))
             && outgoing.transfer.explicit_target().is_none();
-        if !waits || !self.can_keep() || self.settings.is_amqp() {
+        if !waits || !self.can_keep() || self.settings.has_amqp_rules() {
             return Ok(None);
         }
         let size = self.size(&detached(outgoing))?;
@@ -175,7 +176,7 @@ impl QueueUpdate<'_> {
 
     /// An AMQP client cannot see kept messages, and RabbitMQ would have dropped all of them.
     fn drops_kept_excess(&self) -> bool {
-        self.settings.overflow == Overflow::DropHead || self.settings.is_amqp()
+        self.settings.overflow == Overflow::DropHead || self.settings.has_amqp_rules()
     }
 
     fn has_kept_excess(&self) -> bool {

@@ -165,7 +165,7 @@ fn dead_lettering_continues_but_drops_no_restored_message() {
     // A native queue would keep them all.
     let labels = [("amqp.declared".to_owned(), "{}".to_owned())].into();
     let dead_letter = Some("dead".into());
-    let mut fixture = restored(QueueSettings { dead_letter, labels, ..with_ttl() });
+    let mut fixture = restored(QueueSettings { dead_letter, labels, ..with_ttl() }.for_shard());
     fixture.send(1);
     fixture.advance(AGE_MS);
     assert_eq!((fixture.held_and_dropped(), fixture.state().moving()), ((0, 0), 21));

@@ -85,7 +85,7 @@ fn only_what_an_amqp_client_has_asked_for_is_dropped() {
         ("{}", Action::Discard, false),
     ] {
         let labels = [("amqp.declared".to_owned(), declaration.to_owned())].into();
-        let mut fixture = Fixture::new(QueueSettings { labels, ..once() });
+        let mut fixture = Fixture::new(QueueSettings { labels, ..once() }.for_shard());
         fixture.send_and(action);
         let expected = (u64::from(is_kept), u64::from(!is_kept));
         assert_eq!(fixture.kept_and_dropped(), expected, "{declaration} {action:?}");
@@ -186,7 +186,9 @@ fn kept_and_scheduled_messages_prevent_a_deletion_if_empty() {
     };
     let labels = [("amqp.declared".to_owned(), "{}".to_owned())].into();
     let delayed = Attributes { delay_ms: Some(1_000), ..Attributes::default() };
-    for (settings, is_native) in [(once(), true), (QueueSettings { labels, ..once() }, false)] {
+    for (settings, is_native) in
+        [(once(), true), (QueueSettings { labels, ..once() }.for_shard(), false)]
+    {
         let mut fixture = Fixture::new(settings.clone());
         fixture.send_and(Action::Reject);
         assert!(is_refused(&mut fixture));
@@ -201,9 +203,21 @@ fn kept_and_scheduled_messages_prevent_a_deletion_if_empty() {
 }
 
 #[test]
+fn an_amqp_queue_of_an_earlier_release_gets_its_label_without_a_new_version() {
+    let mut fixture = Fixture::new(once());
+    fixture.alter(once());
+    let declaration = r#"{"arguments":{"x-delivery-limit":0}}"#.to_owned();
+    let labels = [("amqp.declared".to_owned(), declaration)].into();
+    fixture.settings_version -= 1;
+    fixture.alter(QueueSettings { labels, ..once() }.for_shard());
+    fixture.send_and(FAILED);
+    assert_eq!(fixture.kept_and_dropped(), (0, 1));
+}
+
+#[test]
 fn kept_messages_never_close_an_amqp_queue() {
     let labels = [("amqp.declared".to_owned(), r#"{"kind":"quorum"}"#.to_owned())].into();
-    let mut fixture = Fixture::new(QueueSettings { labels, length_max: 2, ..once() });
+    let mut fixture = Fixture::new(QueueSettings { labels, length_max: 2, ..once() }.for_shard());
     (0..4).for_each(|_| fixture.send_and(FAILED));
     fixture.tick();
     assert_eq!((fixture.kept_offsets(), fixture.kept_and_dropped()), (vec![2, 3], (2, 2)));

@@ -54,7 +54,11 @@ fn reads_after_the_backup_are_checked_against_the_old_cluster() {
 
 #[test]
 fn a_key_is_restored_or_lost_with_its_unit() {
-    let repeat = |outcome| with_unit().commit(unit(Some("k"), &[("c", 3)]), outcome);
+    let repeat = |outcome| {
+        let is_duplicate = outcome == duplicate(1);
+        let writes: &[_] = if is_duplicate { &[("a", 3), ("b", 4)] } else { &[("c", 3)] };
+        with_unit().commit(unit(Some("k"), writes), outcome)
+    };
     assert_eq!(failure(ends_with(repeat(duplicate(1)), &[1], &[2]), AFTER, 19), None);
     assert_eq!(failure(ends_with(repeat(committed()), &[], &[]), BEFORE, 19), None);
     let key_lost = ends_with(repeat(committed()), &[1], &[2]);

@@ -38,9 +38,12 @@ const ORIGINS = {
   unknown: 'unknown, and treated as local',
 };
 
-function origin({ name, origin, is_file_administrator }: User): string | undefined {
+function origin({ name, origin, is_file_administrator, access_keys }: User): string | undefined {
   if (!origin) return undefined;
-  const isReserved = is_file_administrator || name.startsWith(CERTIFICATE_PREFIX);
+  const isReserved =
+    is_file_administrator ||
+    name.startsWith(CERTIFICATE_PREFIX) ||
+    (origin === 'external' && access_keys > 0);
   return isReserved ? `${origin}; a token with this name gets none of its rights` : ORIGINS[origin];
 }
 
