@@ -1,8 +1,8 @@
 //! Compares a value with its decoded copy, without requiring `PartialEq`.
 //!
 //! A fingerprint hashes all that `Serialize` reveals, including the parts that JSON omits: the
-//! names of types and nested options. A number that is not finite has none. It ignores the order of a
-//! sequence or map, because two equal hash sets iterate in different orders.
+//! names of types and nested options. A number that is not finite has none. It ignores the order
+//! of a sequence or map, because two equal hash sets iterate in different orders.
 
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 

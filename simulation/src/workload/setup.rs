@@ -62,6 +62,10 @@ pub async fn set_up(
         .await
         .map_err(|error| format!("failed to create queue {}: {error}", queue.name))?;
     }
+    Box::pin(set_up_suites(client, topics)).await
+}
+
+async fn set_up_suites(client: &Client, topics: &Topics) -> Result<(), String> {
     if topics.suites.contains(&Suite::Exchanges) {
         exchanges::set_up(client)
             .await

@@ -1,7 +1,7 @@
 //! Logout from HTTP Basic authentication, which has no request for it.
 //!
 //! A browser remembers one password for the console, and replaces it with the next one that the
-//! node accepts. The page therefore logs in at [`PATH`] with a placeholder that nothing else accepts.
+//! node accepts. The page therefore logs in at [`PATH`] with a placeholder that has no rights.
 
 use bytes::Bytes;
 use http::{HeaderMap, Response, StatusCode};

@@ -97,7 +97,8 @@ async fn remove_ended(conn: &ConnectionContext, settlements: &mut Settlements) {
             // After an error, the next attempt of the unit finds the ended lease again.
             let results = Box::pin(host.session().settle(queue, extensions)).await;
             let results = results.unwrap_or_default();
-            let has_ended = |at: usize| matches!(results.get(at), Some(Err(it)) if it.code == Code::LEASE_ENDED);
+            let error = |at: usize| results.get(at)?.as_ref().err();
+            let has_ended = |at| error(at).is_some_and(|it| it.code == Code::LEASE_ENDED);
             let kept = chunk.iter().enumerate().filter(|(at, _)| !has_ended(*at));
             current.extend(kept.map(|(_, one)| one.clone()));
         }

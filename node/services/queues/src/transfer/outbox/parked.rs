@@ -62,8 +62,7 @@ pub(crate) async fn retry_parked(
     // The target may be the source queue itself, when messages are being returned to it.
     let is_return = from.target == queue && !head.outgoing.message.is_retried;
     let goal = if is_return { TransferGoal::Back } else { goal };
-    let parked = Some(from.target);
-    let route = TransferRoute { goal, parked, renumbered, shared, edits };
+    let route = TransferRoute { goal, parked: Some(from.target), renumbered, shared, edits };
     let first = source.loadable(&route, &messages);
     let has_more = is_full_page || first.len() < messages.len();
     let after = first.last().filter(|_| has_more && from.has_new_routes).map(|it| it.number + 1);
@@ -83,13 +82,11 @@ pub(crate) async fn retry_parked(
         }
         Err(error) if is_manual && from.target != queue => {
             let TransferGoal::Queue(name) = &route.goal else { return Err(error) };
-            let returned = if is_cancelled || is_gone(queues, name, &error).await? {
-                &messages[..]
-            } else if error.kind == Kind::Invalid {
-                &messages[..1]
-            } else {
+            let returns_all = is_cancelled || is_gone(queues, name, &error).await?;
+            if !returns_all && error.kind != Kind::Invalid {
                 return Err(error);
-            };
+            }
+            let returned = if returns_all { &messages[..] } else { &messages[..1] };
             tracing::warn!(
                 queue = source.name, target = name, offset = %head.outgoing.offset, %error,
                 "redrive target is missing or rejects the messages; returning them to the source"

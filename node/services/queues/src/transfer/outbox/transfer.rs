@@ -323,9 +323,7 @@ async fn send_to_target(
         let ttl_after_delay = own.ttl_after_delay && deliver_at_ms.is_some();
         let timed = Attributes { deliver_at_ms, ttl_after_delay, ..plain };
         let own = Attributes { priority, group, expires_at_ms, is_restored, ..timed };
-        if own != plain {
-            attributes.push(own);
-        }
+        attributes.extend((own != plain).then_some(own));
     }
     let (header, payload) = batch::build_for_transfer(records.clone())?;
     let sizes = queues.sizes(partition, records);
