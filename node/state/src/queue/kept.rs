@@ -13,8 +13,16 @@ use kontiki_storage::id::PartitionId;
 use minicbor::{Decode, Encode};
 
 use super::Transfer;
-use super::read::{MISSING_TARGET, NO_ROUTE, NO_TARGET};
 use super::spared::Share;
+
+/// Placeholder target for dead letters that are set aside because their dead-letter queue or
+/// exchange does not exist.
+pub const MISSING_TARGET: PartitionId = PartitionId(0);
+/// Placeholder target for dead letters that wait because their exchange routes them to no queue.
+/// Unlike those for [`MISSING_TARGET`], they do not delay later dead letters.
+pub const NO_ROUTE: PartitionId = PartitionId(u64::MAX - 1);
+/// Placeholder target for [kept](Kept) messages, which no transfer retries.
+pub(super) const NO_TARGET: PartitionId = PartitionId(u64::MAX - 2);
 
 /// The parked lists of these dead letters. They are never sent from there, but first parked for
 /// their target, so removing one cannot race with its transfer.

@@ -9,6 +9,8 @@ use kontiki_storage::key::{self, Space, queue as keys};
 use kontiki_storage::{Error, Family, View};
 
 use super::consumers::ConsumerRow;
+use super::kept::NO_TARGET;
+pub use super::kept::{MISSING_TARGET, NO_ROUTE};
 use super::message::{Location, MessageRow};
 pub use super::message::{OutboxRow, ParkedRow};
 use super::pages;
@@ -16,15 +18,6 @@ use super::redrive::RedriveTask;
 use super::state::QueueState;
 use crate::partition::decode_batch;
 use crate::partition::read::Batch;
-
-/// Placeholder target for dead letters that are set aside because their dead-letter queue or
-/// exchange does not exist.
-pub const MISSING_TARGET: PartitionId = PartitionId(0);
-/// Placeholder target for dead letters that wait because their exchange routes them to no queue.
-/// Unlike those for [`MISSING_TARGET`], they do not delay later dead letters.
-pub const NO_ROUTE: PartitionId = PartitionId(u64::MAX - 1);
-/// Placeholder target for [kept](super::Kept) messages, which no transfer retries.
-pub(super) const NO_TARGET: PartitionId = PartitionId(u64::MAX - 2);
 
 /// Returns the state of a queue.
 ///

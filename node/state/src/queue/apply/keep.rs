@@ -12,9 +12,8 @@ use super::transition::RETENTION;
 use super::{QueueUpdate, divert, transferred};
 use crate::level::FeatureLevel;
 use crate::partition::decode_batch;
-use crate::queue::kept::LISTS;
+use crate::queue::kept::{LISTS, NO_TARGET};
 use crate::queue::message::{OutboxRow, ParkedRow};
-use crate::queue::read::NO_TARGET;
 use crate::queue::search::{self, Detached};
 use crate::queue::spared::Share;
 use crate::queue::tracking::StepKind;
@@ -154,6 +153,20 @@ impl QueueUpdate<'_> {
         Ok(next)
     }
 
+    /// Purges up to `left` of the kept messages below `before`, and returns their number.
+    pub(super) fn purge_kept(&mut self, before: Offset, left: &mut u32) -> Result<u64, Error> {
+        let mut removed = 0;
+        while *left > 0
+            && let Some(entry) = first(self, 0, 0..before.0)?
+        {
+            let next = self.unkeep(&entry.row)?;
+            self.settle(&next, &NewStep::of(StepKind::Purged))?;
+            self.queue.state.totals.purged += 1;
+            (removed, *left) = (removed + 1, *left - 1);
+        }
+        Ok(removed)
+    }
+
     /// Refuses a send while the dead letters exceed the queue's limits, unless it drops them.
     pub(super) fn check_kept(&self, more: u64, more_bytes: u32) -> Result<(), Rejection> {
         let (Share { messages, bytes }, queue) = (self.queue.state.kept.usage, self.ctx.id);
@@ -233,24 +246,6 @@ fn drop_entry(update: &mut QueueUpdate<'_>, entry: &Entry, reason: &str) -> Resu
     let next = transferred::detach(update, row.outgoing.offset)?;
     update.queue.state.totals.count_drop(reason, update.ctx.level);
     update.settle_moved(&next, Some(&NewStep::dropped(reason)))
-}
-
-/// Purges up to `left` of the kept messages below `before`, and returns their number.
-pub(super) fn purge(
-    update: &mut QueueUpdate<'_>,
-    before: Offset,
-    left: &mut u32,
-) -> Result<u64, Error> {
-    let mut removed = 0;
-    while *left > 0
-        && let Some(entry) = first(update, 0, 0..before.0)?
-    {
-        let next = update.unkeep(&entry.row)?;
-        update.settle(&next, &NewStep::of(StepKind::Purged))?;
-        update.queue.state.totals.purged += 1;
-        (removed, *left) = (removed + 1, *left - 1);
-    }
-    Ok(removed)
 }
 
 /// Drops up to `left` dead letters for the queue's retention or `drop-head`. Returns when to

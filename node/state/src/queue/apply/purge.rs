@@ -5,7 +5,7 @@ use std::ops::Range;
 use kontiki_storage::Error;
 use kontiki_storage::id::{Offset, PartitionId};
 
-use super::{QueueUpdate, keep};
+use super::QueueUpdate;
 use crate::apply::{ApplyError, Context};
 use crate::queue::delivery::DeliveryState;
 use crate::queue::machine::Machine;
@@ -49,7 +49,7 @@ pub(super) fn apply(
     }
     let mut left = limit;
     let removed = sweep(&mut update, Offset(0)..before, &mut left, RemovalCause::Purge)?;
-    let removed = removed + keep::purge(&mut update, before, &mut left)?;
+    let removed = removed + update.purge_kept(before, &mut left)?;
     update.finish();
     Ok(Reply::Purged { removed, more: left == 0 })
 }
