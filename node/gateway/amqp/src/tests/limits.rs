@@ -5,9 +5,6 @@ use std::time::Duration;
 
 use amq_protocol::types::AMQPValue;
 use kontiki_broker::queues::{Create, LimitScope};
-use kontiki_broker::topics::NewTopic;
-use kontiki_broker::{Component, Parameter, ParameterKey};
-use serde_json::json;
 
 use super::client::{Client, recv, send, text};
 use super::node::{CREDIT_LEVELS, TestNode};
@@ -160,22 +157,4 @@ async fn limit_scope_is_upgraded_for_amqp_queues_but_not_native_ones() {
     host.apply_policies().await.unwrap();
     let scope = |queue| session.queue_info(queue).unwrap().settings.limit_scope;
     assert_eq!([scope("earlier"), scope("native")], [LimitScope::Ready, LimitScope::Stored]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn the_first_policy_limits_the_age_in_an_adopted_native_topic() {
-    let node = TestNode::start().await;
-    let (mut client, session) = (connect_with_confirms(&node).await, node.session());
-    let (topic, settings, validate_only, if_not_exists) = ("s".to_owned(), [].into(), false, false);
-    let new =
-        NewTopic { topic, partitions: 1, settings, validate_only, if_not_exists, queue: None };
-    session.create_topic(new).await.unwrap();
-    client.declare("s", &[("x-queue-type", text("stream")), ("x-max-age", text("7D"))]).await;
-    let key = ParameterKey::new(Component::Policy, "/", "p");
-    let value = json!({ "pattern": "", "definition": { "max-age": "1h" } });
-    session.set_parameter(Parameter { key, value: value.to_string() }).await.unwrap();
-    let host = VirtualHost::open(&node.0.broker, node.session(), "/").unwrap();
-    host.apply_policies().await.unwrap();
-    let (settings, _) = session.topic_settings("s").await.unwrap();
-    assert_eq!((settings[0].name, settings[0].value.as_str()), ("retention_ms", "3600000"));
 }

@@ -124,11 +124,7 @@ impl VirtualHost {
                 set.retain(|name, _| !overridden.contains(name));
                 let (current, _) = Box::pin(self.system.topic_settings(&queue.native)).await?;
                 for setting in current {
-                    // A native topic's unlimited default is stored like an operator's value.
-                    let is_default = setting.value == "-1" && setting.value == setting.default;
-                    let is_own =
-                        setting.is_overridden && !(is_default && setting.name == "retention_ms");
-                    if is_own && before.get(setting.name) != Some(&setting.value) {
+                    if setting.is_overridden && before.get(setting.name) != Some(&setting.value) {
                         set.remove(setting.name);
                     }
                 }
