@@ -155,13 +155,17 @@ fn take_newest_settings(
     let kafka_configs = std::mem::take(&mut topic.overrides.kafka_configs);
     topic.overrides = Overrides { kafka_configs, ..Overrides::for_settings(&newest.settings) };
     topic.overrides.schema_subject.take_if(is_lost);
-    if let Some(queue) = newest.kind.queue() {
-        let mut queue = queue.as_ref().clone();
-        // Only the catalog stores labels.
+    topic.settings_version = newest.settings_version;
+    if let Some(stored) = newest.kind.queue() {
+        let mut queue = stored.as_ref().clone();
+        // A shard stores only an extract of the labels. If that is of a lost declaration, a new
+        // version replaces it.
         queue.labels = topic.queue.as_ref().map(|it| it.labels.clone()).unwrap_or_default();
         queue.schema_subject.take_if(is_lost);
+        let is_lost =
+            !stored.labels.is_empty() && queue.clone().for_shard().labels != stored.labels;
+        topic.settings_version += u64::from(is_lost);
         topic.queue = Some(Arc::new(queue));
     }
-    topic.settings_version = newest.settings_version;
     true
 }
