@@ -6,7 +6,7 @@ import { Action, Field, type Values } from '../../components/action';
 import { MessageFields, newContent } from '../../components/compose';
 import { Facts, Name } from '../../components/text';
 import { plural } from '../../format';
-import { href, navigate, useQuery } from '../../router';
+import { href, navigate } from '../../router';
 import { type Binding, baseKind, type Exchange } from './graph';
 
 interface Props {
@@ -21,8 +21,11 @@ const KEY_HINTS: Record<string, string | undefined> = {
   'consistent-hash': 'The weight, from 1 to 1,000.',
 };
 
-export function Publish({ exchange: { name }, isAllowed }: Props): VNode {
-  const { key } = useQuery();
+export function Publish({
+  exchange: { name },
+  isAllowed,
+  routingKey,
+}: Props & { routingKey?: string }): VNode {
   const publish = async (values: Values, form: HTMLFormElement): Promise<VNode> => {
     const input = {
       name,
@@ -51,7 +54,7 @@ export function Publish({ exchange: { name }, isAllowed }: Props): VNode {
   return (
     <Action label="Publish a message" confirm="Publish" isAllowed={isAllowed} onSubmit={publish}>
       <Field label="Routing key">
-        <input name="routing_key" defaultValue={key} autocomplete="off" />
+        <input name="routing_key" defaultValue={routingKey} autocomplete="off" />
       </Field>
       <MessageFields />
     </Action>

@@ -39,9 +39,15 @@ function Summary({ exchange, graph }: { exchange: Exchange; graph: Graph }): VNo
   );
 }
 
-function Routing({ name, graph }: { name: string; graph: Graph }): VNode {
+interface RoutingProps {
+  name: string;
+  graph: Graph;
+  message?: Trial;
+  onTry: (message?: Trial) => void;
+}
+
+function Routing({ name, graph, message, onTry }: RoutingProps): VNode {
   const { search } = useQuery();
-  const [message, setMessage] = useState<Trial>();
   const isActive = message !== undefined;
   const options = { intervalMs: INTERVAL_MS, hasContents: true };
   const trial = useApi<Path>(isActive ? 'exchange/route' : null, { name, ...message }, options);
@@ -49,7 +55,7 @@ function Routing({ name, graph }: { name: string; graph: Graph }): VNode {
   return (
     <>
       <Section title="Where would a message go?">
-        <TrialForm isActive={isActive} onChange={setMessage} />
+        <TrialForm isActive={isActive} onChange={onTry} />
         <ErrorText error={trial.error} />
         <div role="status">
           {trial.data && <TrialResult graph={graph} path={trial.data} />}
@@ -70,6 +76,7 @@ export function ExchangePage(): VNode {
   const { name = '', search } = useQuery();
   const options = { intervalMs: search ? 0 : INTERVAL_MS, keepsData: true };
   const state = useApi<Graph>('exchange', { name, search }, options);
+  const [message, setMessage] = useState<Trial>();
   const exchange = state.data && findExchange(state.data, name);
   const can = state.data?.can;
   const texts = exchange ? [exchange.kind, ...exchange.options] : [];
@@ -77,7 +84,7 @@ export function ExchangePage(): VNode {
   const actions = exchange && can && (
     <>
       {!exchange.options.includes('internal') && (
-        <Publish exchange={exchange} isAllowed={can.publish} />
+        <Publish exchange={exchange} isAllowed={can.publish} routingKey={message?.key} />
       )}
       <Bind exchange={exchange} isAllowed={can.bind} />
       <Delete exchange={exchange} isAllowed={can.delete} />
@@ -90,7 +97,7 @@ export function ExchangePage(): VNode {
           <>
             <Owner owner={graph.owner} />
             {exchange && <Summary exchange={exchange} graph={graph} />}
-            <Routing name={name} graph={graph} />
+            <Routing name={name} graph={graph} message={message} onTry={setMessage} />
           </>
         )}
       </Loaded>
