@@ -117,13 +117,15 @@ def fail_deliveries() -> None:
     with kontiki.Client() as client:
         client.create_queue("dead", exist_ok=True)
         client.create_queue("jobs", settings={"dead_letter": "dead"}, exist_ok=True)
-        client.create_queue("drops", exist_ok=True)
+        limit = {"length_max": "1", "overflow": "drop-head"}
+        client.create_queue("drops", settings=limit, exist_ok=True)
         releases = [client.release] * 3
         steps: list[tuple[str, list[Callable[[kontiki.Message], None]]]] = [
             ("jobs", [*releases, client.acknowledge]),
             ("jobs", [client.reject]),
             ("jobs", [client.reject]),
-            ("drops", [client.reject]),
+            ("drops", []),
+            ("drops", []),
         ]
         for number, (queue, settlements) in enumerate(steps):
             client.send(queue, kontiki.OutgoingMessage("job", deduplication_id=str(number)))
