@@ -342,7 +342,9 @@ def redrive(world: World, to: str | None, label: str | None) -> None:
     ]
     # A FIFO queue cannot keep a due time.
     moves = [
-        (it, queue) for it, queue in moves if it.state in ("available", "kept") or not queue.has("fifo")
+        (it, queue)
+        for it, queue in moves
+        if it.state in ("available", "kept") or not queue.has("fifo")
     ]
     # A redrive waits for room in its target.
     if any(target.is_limited for _, target in moves):
