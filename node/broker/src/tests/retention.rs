@@ -7,7 +7,7 @@ use kontiki_state::settings::Overrides;
 use kontiki_storage::memory::Device;
 
 use super::cluster::three_nodes;
-use super::node::{eventually, node_of_release, record};
+use super::node::{node_of_release, record};
 use super::routes::ann;
 use crate::cluster::ProblemKind;
 use crate::testing::{Disk, eventually};
@@ -29,7 +29,7 @@ async fn a_reset_returns_to_the_default_that_the_topic_was_created_with() {
     for newest in [FeatureLevel(11), FeatureLevel::NEWEST] {
         let features = FeatureRange { oldest: FeatureLevel::OLDEST, newest };
         let node = node_of_release(features, Disk::new(), Options::default()).await;
-        eventually("the node is ready", || node.broker.is_ready().is_ok()).await;
+        eventually("the node is ready", async || node.broker.is_ready().is_ok()).await;
         let (session, configs) = (&node.session, KafkaConfigs::new());
         session.create_topic(topic("native", [].into())).await.unwrap();
         session.create_topic(topic("limited", retention("1d"))).await.unwrap();
