@@ -9,7 +9,8 @@ use crate::history::{Call, History, Op, OpRejection, Outcome};
 pub(in crate::check) fn old_cluster(evidence: &Evidence, restore: RestoreRecord) -> Evidence {
     let ops = evidence.history.ops.iter().take_while(|op| op.invoked <= restore.replaced_at);
     let history = History { ops: ops.cloned().collect() };
-    Evidence { begun_ms: evidence.begun_ms, history, ..Evidence::default() }
+    let Evidence { begun_ms, key_scopes_from, kept_messages_from, .. } = *evidence;
+    Evidence { begun_ms, key_scopes_from, kept_messages_from, history, ..Evidence::default() }
 }
 
 /// Returns the evidence with the outcomes that hold in the restored cluster.
