@@ -5,7 +5,7 @@
 //! feeds of persistent subscriptions and share groups have no owner, because they serve all of a
 //! group's consumers, and each of those needs `read` on the topic itself.
 
-use kontiki_access::{Kind, Right, protected_only_by_feed};
+use kontiki_access::{Kind, Right, feed_topics, protected_only_by_feed};
 use kontiki_events::visibility::{EventKey, Visibilities};
 use kontiki_log::subscriptions::NewSubscription;
 use kontiki_shards::{Error, boxed, validation};
@@ -33,11 +33,10 @@ impl Session {
         let (subscription, queue) = (&create.subscription, &create.queue);
         let detail = || format!("pattern={:?} queue={queue:?}", subscription.pattern);
         let call = self.caller.start_with(Verb::CreateFeed, &subscription.name, detail)?;
-        let checked = self.check_feed_queue(&subscription.name, queue);
-        let result = match checked.and_then(|()| self.check_feed_pattern(subscription)) {
-            Ok(()) => self.services.feeds.create(create, self.client().feed_owner()).await,
-            Err(error) => Err(error),
-        };
+        let owner = self.client().feed_owner();
+        let call = call.ensure(self.check_feed_queue(&subscription.name, queue))?;
+        let call = call.ensure(self.check_feed_pattern(subscription, owner.as_ref()))?;
+        let result = self.services.feeds.create(create, owner).await;
         call.finish(result)
     }
 
@@ -232,17 +231,35 @@ impl Session {
         self.check_route(Verb::CreateFeed, (Kind::Subscription, name), destination)
     }
 
-    /// Checks that the client may read the matching topics.
-    fn check_feed_pattern(&self, create: &NewSubscription) -> Result<(), Error> {
+    /// Checks that the client may read the matching topics, also as the feed's `owner`.
+    fn check_feed_pattern(
+        &self,
+        create: &NewSubscription,
+        owner: Option<&FeedOwner>,
+    ) -> Result<(), Error> {
         let (client, pattern) = (self.client(), &create.pattern);
-        if !pattern.contains(['*', '#', '>']) {
-            return self.caller.authorize_for(Verb::CreateFeed, Right::Read, Kind::Topic, pattern);
-        }
-        let sources = self.services.feeds.sources(pattern, create.syntax)?;
-        // The error names no topic, because the client may not know that it exists.
+        let sources = if pattern.contains(['*', '#', '>']) {
+            self.services.feeds.sources(pattern, create.syntax)?
+        } else {
+            self.caller.authorize_for(Verb::CreateFeed, Right::Read, Kind::Topic, pattern)?;
+            vec![pattern.clone()]
+        };
+        // The errors name no topic, because the client may not know that it exists.
         if !sources.iter().all(|topic| client.allowed(Right::Read, Kind::Topic, topic)) {
             return Err(self.denied(format_args!(
                 "read every topic that matches {pattern:?}: use a narrower pattern"
+            )));
+        }
+        // A program may repeat the creation at each start, which changes no owner.
+        let catalog = &self.services.node.catalog;
+        let is_new = catalog.read(|it| it.subscription_named(&create.name).is_none());
+        let Some(owner) = owner.filter(|_| is_new) else { return Ok(()) };
+        let may_read = catalog.read(|it| feed_topics(it.access(), owner));
+        if !sources.iter().all(|topic| may_read(topic)) {
+            return Err(self.denied(format_args!(
+                "own a feed of {pattern:?} through the roles of a token, because the feed would \
+                 outlast them: grant `read` on its topics to the user {:?} in this cluster",
+                owner.user
             )));
         }
         Ok(())

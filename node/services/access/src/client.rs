@@ -7,12 +7,12 @@ use std::sync::Arc;
 use kontiki_shards::{Code, Error, Kind as ErrorKind};
 use kontiki_state::catalog::FeedOwner;
 use kontiki_state::catalog::access::{
-    Kind, ResourceNames, Right, Rights, Rule, RuleRow, RuleSubject,
+    ADMINISTRATOR, Kind, ResourceNames, Right, Rights, Rule, RuleRow, RuleSubject,
 };
 
 use crate::Usage;
 use crate::authenticator::{Authenticator, Login};
-use crate::claims::{OTHER_USER, TOKEN};
+use crate::claims::{DENY_ONLY, OTHER_USER, TOKEN, UNKNOWN_ROLES};
 use crate::credential::Credential;
 use crate::grants::{Grants, applies_to, may_have_role};
 use crate::roles::{self, CERTIFICATE, LoginKind, certificate_user};
@@ -144,6 +144,10 @@ impl Client {
 
     /// Returns the client as the owner of a feed. `None` for an anonymous client or an
     /// administrator of the file, whose rights the catalog does not record.
+    ///
+    /// A token's roles grant the owner nothing, because the cluster would not learn that the
+    /// provider has withdrawn them. The exception is an administrator, who could also create a feed
+    /// without an owner.
     #[must_use]
     pub fn feed_owner(&self) -> Option<FeedOwner> {
         let Identity { principal, created_ms, kind, roles, .. } = &*self.identity;
@@ -152,7 +156,12 @@ impl Client {
             LoginKind::Password | LoginKind::AccessKey => Vec::new(),
             LoginKind::Token { roles: claimed } => {
                 let granted = roles.iter().filter(|role| claimed.contains(role));
-                granted.cloned().chain([TOKEN.to_owned()]).collect()
+                let recorded = granted.map(|role| {
+                    let is_marker = role == UNKNOWN_ROLES || role.starts_with(DENY_ONLY);
+                    let is_kept = is_marker || role == ADMINISTRATOR;
+                    if is_kept { role.clone() } else { format!("{DENY_ONLY}{role}") }
+                });
+                recorded.chain([TOKEN.to_owned()]).collect()
             }
             LoginKind::Certificate => vec![CERTIFICATE.to_owned()],
         };

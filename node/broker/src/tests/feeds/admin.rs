@@ -1,6 +1,6 @@
 //! Creating, listing and deleting feeds, and their permissions.
 
-use kontiki_access::{NewUser, UserChange};
+use kontiki_access::{LoginKind, NewUser, Rule, RuleSubject, UserChange};
 use kontiki_state::catalog::FeatureRange;
 use kontiki_state::filter::{FilterText, Language};
 use kontiki_state::partition::PositionKey;
@@ -13,9 +13,9 @@ use crate::diagnosis::Query;
 use crate::feeds::{FeedFilter, NewOwner, TextMatch};
 use crate::subscriptions::{SubscribeParams, candidate_topics, compile_pattern, matching_topics};
 use crate::tests::node::node_of_release;
-use crate::tests::routes::{ann, rule};
+use crate::tests::routes::{ann, authenticator, rule};
 use crate::transactions::unit::{Unit, UnitWrite};
-use crate::{Code, FeatureLevel, Kind, Options};
+use crate::{Code, FeatureLevel, Kind, Listener, Options, Protocol};
 
 #[tokio::test(start_paused = true)]
 async fn invalid_feeds_are_refused() {
@@ -115,6 +115,35 @@ async fn creating_a_feed_needs_permissions_on_the_subscription_the_topic_and_the
         }
         ann(&node, &[missing]).await.create_topic_feed(topic_feed()).await.unwrap();
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_feed_reads_through_a_role_that_only_a_token_claims() {
+    let node = node_with_queue(&[]).await;
+    node.session.create_role("staff".into()).await.unwrap();
+    for text in ["allow create subscription f", "allow read topic t", "allow write queue q"] {
+        let subject = RuleSubject::Role("staff".into());
+        node.session.add_rule(Rule { subject, ..rule(text) }).await.unwrap();
+    }
+    let with_role = |role: &str| {
+        let token = LoginKind::Token { roles: vec![role.to_owned()] };
+        let client = authenticator(&node).client_of("ann", token).unwrap();
+        node.broker.session(Listener::unnamed(Protocol::Grpc), client)
+    };
+    for pattern in ["t", "*"] {
+        let error = with_role("staff").create_feed(pattern_feed(pattern)).await.unwrap_err();
+        assert_eq!(error.code, Code::NOT_PERMITTED);
+        assert!(error.detail.contains("grant `read` on its topics to the user"), "{error}");
+    }
+    with_role("administrator").create_feed(pattern_feed("t")).await.unwrap();
+    let repeated = with_role("staff").create_feed(pattern_feed("t")).await;
+    assert!(repeated.err().is_none_or(|it| it.kind == Kind::Exists));
+    node.session.delete_subscription("f").await.unwrap();
+
+    node.session.add_rule(rule("allow read topic t")).await.unwrap();
+    with_role("staff").create_feed(pattern_feed("t")).await.unwrap();
+    produce(&node, "t", 0..1).await;
+    assert_eq!(take_bodies(&node, 1).await, ["0"]);
 }
 
 #[tokio::test(start_paused = true)]

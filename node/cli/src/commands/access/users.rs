@@ -29,7 +29,7 @@ pub enum UserCommand {
     Alter(AlterArgs),
     /// List users
     List,
-    /// Delete a user; rules that refer to the user are kept
+    /// Delete a user and its allow rules; its deny rules are kept
     Delete {
         /// User name
         name: String,

@@ -202,6 +202,8 @@ async fn a_token_gets_no_rights_of_a_password_and_escapes_no_deny_rule() {
         let owner = client.feed_owner().unwrap();
         let access = node.session().read_definitions(|it| Arc::clone(it.access())).await.unwrap();
         let copies = ["payments", "payroll", "own"].map(|it| feed_may_read(&access, &owner, it));
+        // Only a role of bob's token allows the last topic.
+        let expected = [expected[0], expected[1], claims == ann()];
         assert_eq!(copies, expected, "the feed of {claims}");
     }
 }

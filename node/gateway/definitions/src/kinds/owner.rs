@@ -15,7 +15,7 @@ const NEVER_CREATED_MS: i64 = i64::MIN;
 #[serde(deny_unknown_fields, expecting = "a table with the key `user`")]
 pub(super) struct Owner {
     user: String,
-    /// The roles that the user's token granted.
+    /// The roles that the owner has besides those of its stored user.
     #[serde(default, skip_serializing_if = "is_default")]
     roles: Vec<String>,
     #[serde(default, skip_serializing_if = "is_default")]
