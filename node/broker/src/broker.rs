@@ -264,27 +264,40 @@ impl Broker {
     }
 
     async fn run_inner(&self) -> Result<(), Error> {
-        let (services, mut tasks) = (&*self.services, Tasks::default());
-        services.node.spawn_tasks(&mut tasks);
-        services.topics.spawn_tasks(&mut tasks);
-        services.log.spawn_tasks(&mut tasks);
-        services.queues.spawn_tasks(&mut tasks);
-        services.groups.spawn_tasks(&mut tasks);
-        services.transactions.spawn_tasks(&mut tasks);
-        services.events.spawn_tasks(&mut tasks);
-        services.lookups.spawn_tasks(&mut tasks);
-        services.feeds.spawn_tasks(&mut tasks);
-        tasks.spawn_with("restore completion", &self.services, |it| {
-            Box::pin(it.backups.finish_interrupted())
-        });
+        let (node, mut tasks) = (self.node(), Tasks::default());
+        node.spawn_tasks(&mut tasks);
         self.auth.spawn_tasks(&mut tasks);
+        let services = async {
+            // Services know no feature level below the floor, to which `cluster` raises old data.
+            tokio::select! {
+                biased;
+                () = node.catalog.wait_for_floor() => self.spawn_services(&mut tasks),
+                () = tasks.join_next() => return,
+            }
+            tasks.join_next().await;
+        };
         let result = tokio::select! {
             result = self.cluster.run() => result,
-            () = tasks.join_next() => Ok(()),
-            () = services.node.stopped() => Ok(()),
+            () = services => Ok(()),
+            () = node.stopped() => Ok(()),
         };
         tasks.shutdown().await;
         result
+    }
+
+    fn spawn_services(&self, tasks: &mut Tasks) {
+        let services = &self.services;
+        services.topics.spawn_tasks(tasks);
+        services.log.spawn_tasks(tasks);
+        services.queues.spawn_tasks(tasks);
+        services.groups.spawn_tasks(tasks);
+        services.transactions.spawn_tasks(tasks);
+        services.events.spawn_tasks(tasks);
+        services.lookups.spawn_tasks(tasks);
+        services.feeds.spawn_tasks(tasks);
+        tasks.spawn_with("restore completion", services, |it| {
+            Box::pin(it.backups.finish_interrupted())
+        });
     }
 
     /// Returns the task that reports the usage of [limits]. It runs until it is dropped.

@@ -233,6 +233,18 @@ impl Verb {
         }
     }
 
+    /// Whether the request helps an operator to find and replace a node that an upgrade waits for.
+    pub(crate) fn works_below_floor(self) -> bool {
+        matches!(
+            self,
+            Self::DescribeCluster
+                | Self::Metadata
+                | Self::WhoAmI
+                | Self::AddNode
+                | Self::RemoveNode
+        )
+    }
+
     /// Returns the kind of object that the request changes; `None` for reads and message traffic.
     pub(crate) fn changed_kind(self) -> Option<&'static str> {
         CHANGES[self as usize].first().copied()

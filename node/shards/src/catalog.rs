@@ -4,14 +4,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 
-use kontiki_state::catalog::{Catalog, CatalogVersion, ReplicaOrders};
+use kontiki_state::catalog::{Catalog, CatalogVersion, FeatureLevel, ReplicaOrders};
 use kontiki_state::mutant::{self, Mutant};
 use kontiki_state::settings::Settings;
 use kontiki_state::shard::ShardMachine;
 use kontiki_storage::id::{PartitionId, ShardId, TopicId};
 use kontiki_storage::key::Space;
 use kontiki_storage::{Error, View};
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, SetOnce, watch};
 use tokio::time::Instant;
 
 use crate::error;
@@ -44,6 +44,8 @@ pub struct CatalogCopy {
     /// False if no restore is unfinished. Every request reads it, so it avoids the lock.
     may_be_restoring: AtomicBool,
     has_reused_ids: AtomicBool,
+    /// Set once the cluster is known to have reached [`FeatureLevel::FLOOR`].
+    floor: SetOnce<()>,
     /// The replica orders of the version that was last asked for.
     orders: Mutex<Option<(CatalogVersion, Arc<ReplicaOrders>)>>,
 }
@@ -110,6 +112,7 @@ impl CatalogCopy {
             expiry,
             may_be_restoring: AtomicBool::new(false),
             has_reused_ids: AtomicBool::new(false),
+            floor: SetOnce::new(),
             orders: Mutex::default(),
         }))
     }
@@ -153,6 +156,44 @@ impl CatalogCopy {
         self.may_be_restoring.store(both().any(Catalog::is_restoring), Ordering::Release);
         let is_reused = both().filter_map(Catalog::lineage).any(|it| it.reused_below.is_some());
         self.has_reused_ids.store(is_reused, Ordering::Release);
+        if state.visible().cluster().is_some_and(|it| it.feature_level >= FeatureLevel::FLOOR) {
+            self.set_at_floor();
+        }
+    }
+
+    /// Returns the cluster's feature level, or the floor if that is higher.
+    #[must_use]
+    pub fn feature_level(&self) -> FeatureLevel {
+        let level = self.read(|catalog| catalog.cluster().map(|cluster| cluster.feature_level));
+        level.unwrap_or_default().max(FeatureLevel::FLOOR)
+    }
+
+    /// Records that the cluster has reached the floor. This copy may not show it yet.
+    pub fn set_at_floor(&self) {
+        let _ = self.floor.set(());
+    }
+
+    /// Whether the cluster is known to have reached the floor, so that services may run.
+    #[must_use]
+    pub fn is_at_floor(&self) -> bool {
+        self.floor.initialized()
+    }
+
+    /// Waits until [`is_at_floor`](Self::is_at_floor).
+    pub async fn wait_for_floor(&self) {
+        self.floor.wait().await;
+    }
+
+    /// Checks [`is_at_floor`](Self::is_at_floor).
+    ///
+    /// # Errors
+    /// [`Unavailable`](error::Kind::Unavailable): the node has no catalog yet, or an older one.
+    pub fn require_floor(&self) -> Result<(), error::Error> {
+        match self.is_at_floor() {
+            true => Ok(()),
+            false if self.read(|it| it.cluster().is_none()) => Err(error::Error::not_ready()),
+            false => Err(error::Error::upgrade_waiting()),
+        }
     }
 
     /// Whether restored topics may have the ids of topics that were deleted before the restore.
@@ -161,11 +202,12 @@ impl CatalogCopy {
         self.has_reused_ids.load(Ordering::Acquire)
     }
 
-    /// Checks that this cluster is neither a standby nor in an unfinished restore.
+    /// Checks that this cluster is at the floor, and neither a standby nor in an unfinished restore.
     ///
     /// # Errors
-    /// As [`error::Error::check_restored`].
+    /// As [`require_floor`](Self::require_floor) and [`error::Error::check_restored`].
     pub fn require_restored(&self) -> Result<(), error::Error> {
+        self.require_floor()?;
         match self.may_be_restoring.load(Ordering::Acquire) {
             true => self.read(error::Error::check_restored),
             false => Ok(()),

@@ -6,21 +6,16 @@
 
 use std::time::Duration;
 
-use futures_util::future::join_all;
-use kontiki_proto::node::{BarrierRequest, StatusRequest};
+use kontiki_proto::node::BarrierRequest;
 use kontiki_raft::Shard;
-use kontiki_state::catalog::{Catalog, FeatureLevel, NodeState, Topic};
-use kontiki_storage::id::{LogIndex, NodeId, ShardId};
+use kontiki_state::catalog::{Catalog, Topic};
+use kontiki_storage::id::{LogIndex, ShardId};
 use tokio::time::Instant;
 
-use crate::backoff::Backoff;
 use crate::boxed;
 use crate::catalog_lease::LEASE;
 use crate::error::Error;
 use crate::node::Node;
-
-/// The intervals for polling a lagging node.
-const BACKOFF: Backoff = Backoff::from_millis(1, 20);
 
 /// Timeout for asking the catalog's leader for its commit index. The request is then retried,
 /// because the leader may have changed.
@@ -34,37 +29,9 @@ impl Node {
         // A node trusts its copy of the catalog only while it holds a lease. If the leader cannot
         // confirm that all nodes are up to date, wait until all current leases have expired.
         let expired = Instant::now() + LEASE;
-        let leases = async {
-            if self.wait_for_barrier(true, expired).await.is_err() {
-                tokio::time::sleep_until(expired).await;
-            }
-        };
-        let earlier_releases = async {
-            if !self.supports(FeatureLevel::CATALOG_LEASES) {
-                Box::pin(self.poll_reachable_nodes()).await;
-            }
-        };
-        tokio::join!(Box::pin(leases), earlier_releases);
-    }
-
-    /// Waits up to `topics.visible_ms` for all reachable nodes to apply the latest catalog changes.
-    /// Used while the cluster's feature level is too low for catalog leases.
-    async fn poll_reachable_nodes(&self) {
-        let limit = self.visibility_deadline();
-        let (newest, indexes) = self.newest_catalog(limit).await;
-        let here = self.wait_local_index(newest, limit);
-        let lagging = indexes.into_iter().filter(|(_, applied)| *applied < newest);
-        let remote = lagging.map(|(node, _)| self.wait_peer_index(node, newest, limit));
-        tokio::join!(here, join_all(remote));
-    }
-
-    /// Waits until this node's catalog is as new as that of any reachable node, for at most
-    /// `topics.visible_ms`.
-    #[boxed]
-    pub async fn sync_catalog_local(&self) {
-        let limit = self.visibility_deadline();
-        let (newest, _) = self.newest_catalog(limit).await;
-        self.wait_local_index(newest, limit).await;
+        if Box::pin(self.wait_for_barrier(true, expired)).await.is_err() {
+            tokio::time::sleep_until(expired).await;
+        }
     }
 
     /// Waits until this node's copy of the catalog includes every change that was acknowledged
@@ -168,55 +135,5 @@ impl Node {
             rpc.ok()?.ok()?.into_inner()
         };
         response.failure.is_none().then_some(response.applied_index)
-    }
-
-    fn visibility_deadline(&self) -> Instant {
-        Instant::now() + Duration::from_millis(self.options.topics.visible_ms)
-    }
-
-    /// Returns the highest catalog log index that any reachable node has applied, and each peer's
-    /// index. If the leader is reachable, the highest index includes every acknowledged change.
-    async fn newest_catalog(&self, limit: Instant) -> (u64, Vec<(NodeId, u64)>) {
-        let nodes: Vec<NodeId> = self.catalog.read(|catalog| {
-            let nodes = catalog.nodes().filter(|node| node.state != NodeState::Removed);
-            nodes.map(|node| node.spec.node).collect()
-        });
-        let others = nodes.into_iter().filter(|node| *node != self.id);
-        let others = others.filter(|node| self.raft.reachable(*node));
-        let rpc = others.map(|node| async move {
-            self.applied_on(node, limit).await.map(|applied| (node, applied))
-        });
-        let indexes: Vec<(NodeId, u64)> = join_all(rpc).await.into_iter().flatten().collect();
-        let here = self.raft.shard(ShardId::CATALOG).map_or(0, |replica| replica.applied().0);
-        let newest = indexes.iter().map(|(_, applied)| *applied).fold(here, u64::max);
-        (newest, indexes)
-    }
-
-    async fn wait_local_index(&self, index: u64, limit: Instant) {
-        if let Some(replica) = self.raft.shard(ShardId::CATALOG) {
-            // Ignore a timeout: the caller then continues with the catalog as it is.
-            let _ = tokio::time::timeout_at(limit, replica.wait_applied(LogIndex(index))).await;
-        }
-    }
-
-    async fn wait_peer_index(&self, node: NodeId, index: u64, limit: Instant) {
-        let mut backoff = BACKOFF;
-        while backoff.wait_before(limit).await {
-            if self.applied_on(node, limit).await.is_none_or(|applied| applied >= index) {
-                return;
-            }
-        }
-        tracing::debug!(%node, index, "timed out waiting for a node's catalog copy");
-    }
-
-    /// Returns a node's applied catalog index; `None` if it does not respond or has no copy.
-    async fn applied_on(&self, node: NodeId, limit: Instant) -> Option<u64> {
-        let mut client = self.router.peer(node)?;
-        let rpc = tokio::time::timeout_at(limit, client.status(StatusRequest::default())).await;
-        let status = rpc.ok()?.ok()?.into_inner();
-        let of_catalog = |shard: &&kontiki_proto::node::status_response::Shard| {
-            shard.shard == ShardId::CATALOG.0 && !shard.failed
-        };
-        status.shards.iter().find(of_catalog).map(|shard| shard.applied_index)
     }
 }

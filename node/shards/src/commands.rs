@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use kontiki_state::Rejection;
-use kontiki_state::catalog::{self, Catalog, FeatureLevel, LevelTooLow};
+use kontiki_state::catalog::{self, FeatureLevel};
 use kontiki_state::restore::{BackupId, QueueEnds, RestoreCommand, RestoreStatus};
 use kontiki_state::shard::{self, decode_outcome};
 use kontiki_state::{group, partition, queue, transaction};
@@ -10,7 +10,7 @@ use kontiki_storage::id::ShardId;
 use tokio::time::Instant;
 
 use crate::boxed;
-use crate::error::{Code, Error, Kind};
+use crate::error::{Error, Kind};
 use crate::moves::Followed;
 use crate::node::Node;
 use crate::route::{ProposalFuture, Router};
@@ -20,67 +20,31 @@ impl Node {
     /// Whether the cluster has reached a feature level, so that all nodes support its features.
     #[must_use]
     pub fn supports(&self, level: FeatureLevel) -> bool {
-        let now = self.catalog.read(|catalog| catalog.cluster().map(|one| one.feature_level));
-        now.is_some_and(|now| now >= level)
+        self.feature_level() >= level
     }
 
-    /// Returns the end of a grace period that begins now; `None` below its feature level.
+    /// Returns the end of a grace period that begins now.
     #[must_use]
-    pub fn grace_until_ms(&self) -> Option<i64> {
-        let until_ms = self.time_ms().saturating_add(kontiki_state::grace::PERIOD_MS);
-        self.supports(FeatureLevel::GRACE).then_some(until_ms)
+    pub fn grace_until_ms(&self) -> i64 {
+        self.time_ms().saturating_add(kontiki_state::grace::PERIOD_MS)
     }
 
-    /// The cluster's feature level, according to this node's copy of the catalog.
+    /// The cluster's feature level, according to this node's copy of the catalog. It is at least
+    /// the floor, because services start only there.
     #[must_use]
     pub fn feature_level(&self) -> FeatureLevel {
-        let level = |catalog: &Catalog| catalog.cluster().map(|cluster| cluster.feature_level);
-        self.catalog.read(level).unwrap_or(FeatureLevel::OLDEST)
-    }
-
-    /// Checks a request against the cluster's feature level.
-    ///
-    /// # Errors
-    /// Returns the error of `check`. While this node has no catalog, the level is unknown, so a
-    /// request that the oldest level refuses gets a retryable error instead.
-    pub fn check_level<E: Into<Error>>(
-        &self,
-        check: impl FnOnce(FeatureLevel) -> Result<(), E>,
-    ) -> Result<(), Error> {
-        match self.catalog.read(|catalog| catalog.cluster().map(|one| one.feature_level)) {
-            Some(level) => check(level).map_err(Into::into),
-            None => check(FeatureLevel::OLDEST).map_err(|_| Error::not_ready()),
-        }
+        self.catalog.feature_level()
     }
 
     /// Checks that the cluster's feature level supports `feature`, such as "a mirror".
     ///
     /// # Errors
-    /// As [`check_level`](Self::check_level).
+    /// The level is too low. The error is retryable while this node has no catalog.
     pub fn require_level(&self, needed: FeatureLevel, feature: &str) -> Result<(), Error> {
-        self.check_level(|level| level.require(needed, feature))
-    }
-
-    /// Like [`require_level`](Self::require_level), for the calls that report a level that is too
-    /// low as an invalid request with this code.
-    ///
-    /// # Errors
-    /// As [`check_level`](Self::check_level).
-    pub fn validate_level(
-        &self,
-        needed: FeatureLevel,
-        feature: &str,
-        code: Code,
-    ) -> Result<(), Error> {
-        let invalid = |error: LevelTooLow| Error::new(Kind::Invalid, code, error.to_string());
-        self.check_level(|level| level.require(needed, feature).map_err(invalid))
-    }
-
-    /// Returns the cluster's feature level, for data shards to adopt. Returns `None` if some nodes
-    /// may be too old to understand the `RaiseLevel` command.
-    #[must_use]
-    pub fn shard_level(&self) -> Option<FeatureLevel> {
-        Some(self.feature_level()).filter(|level| *level >= FeatureLevel::QUEUE_SETTINGS)
+        match self.feature_level().require(needed, feature) {
+            Err(_) if self.catalog.read(|it| it.cluster().is_none()) => Err(Error::not_ready()),
+            result => Ok(result?),
+        }
     }
 
     /// Proposes a partition command to a shard, and returns the reply.
@@ -356,7 +320,8 @@ fn retry_safety(command: &partition::Command) -> Retries {
         | Command::FinishSweep { .. }
         | Command::Move { .. }
         | Command::AppendMirrored(_)
-        | Command::RaiseLevel { .. } => Retries::Safe,
+        | Command::RaiseLevel { .. }
+        | Command::RaiseSparing { .. } => Retries::Safe,
         // Committing an offset is idempotent, because offsets only increase. Resetting one is
         // idempotent only with a nonzero `generation`, by which the shard detects a retry.
         Command::CommitPositions(positions) => {

@@ -91,7 +91,7 @@ async fn read_rows<T>(
 impl Pass {
     async fn scan_shard(&mut self, node: &Arc<Node>, replica: &Shard) -> Result<(), Error> {
         let reading = context(node, replica);
-        if read_rows(&reading, read::level).await? < FeatureLevel::ERASED_RECORDS {
+        if read_rows(&reading, read::level).await? < FeatureLevel::FLOOR {
             return Ok(());
         }
         let mut after = None;

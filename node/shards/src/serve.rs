@@ -123,6 +123,7 @@ impl Node {
     ) -> Result<ReadOutput, Error> {
         let replica = self.raft.shard(shard);
         let replica = replica.ok_or_else(|| Error::not_leader(&format!("shard {shard}"), None))?;
+        self.catalog.require_floor()?;
         let handler = self.read_handler().ok_or_else(Error::stopping)?;
         let mut request = Request::decode(request)?;
         if let Request::Receive(receive) = &mut request {

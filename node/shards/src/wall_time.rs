@@ -4,7 +4,6 @@
 //! This time follows a jump of the wall clocks immediately. Durations, retention and expiry use
 //! [`Node::time_ms`] instead, which never jumps.
 
-use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::partition::{Append, Command};
 
 use crate::node::Node;
@@ -21,9 +20,7 @@ impl Node {
     /// jumps of the wall clocks, which would make retention delete the record early.
     #[must_use]
     pub fn timestamp_ms(&self) -> i64 {
-        let skew_ms = self.raft.clock_skew_ms();
-        let follows = skew_ms > 0 && self.supports(FeatureLevel::WALL_TIME);
-        self.time_ms().saturating_add(if follows { skew_ms } else { 0 })
+        self.time_ms().saturating_add(self.raft.clock_skew_ms().max(0))
     }
 
     /// Builds the Raft command for an append. If the wall-clock time differs from the cluster's
@@ -40,7 +37,6 @@ impl Node {
     /// monotonic clock.
     #[must_use]
     pub fn append_wall_ms(&self) -> Option<i64> {
-        let differs = self.raft.clock_skew_ms() != 0 && self.supports(FeatureLevel::WALL_TIME);
-        differs.then(|| self.wall_ms())
+        (self.raft.clock_skew_ms() != 0).then(|| self.wall_ms())
     }
 }

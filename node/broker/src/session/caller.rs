@@ -106,6 +106,9 @@ impl Caller {
     }
 
     fn admit_for(&self, verb: Verb) -> Result<(), Error> {
+        if !verb.works_below_floor() {
+            self.catalog.require_floor()?;
+        }
         if verb.needs_data() { self.admit() } else { self.admit_client() }
     }
 

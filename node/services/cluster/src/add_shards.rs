@@ -8,10 +8,11 @@ use std::time::Duration;
 use futures_util::stream::{self, StreamExt as _};
 use kontiki_shards::{Code, Error, Kind, boxed};
 use kontiki_state::catalog::plan::{self, NewShard};
-use kontiki_state::catalog::{Catalog, Command, FeatureLevel, NodeState, SHARDS_MAX};
+use kontiki_state::catalog::{Catalog, Command, NodeState, SHARDS_MAX};
 use kontiki_storage::id::{NodeId, ShardId};
 
 use super::Cluster;
+use super::upgrade::raise_shards;
 
 /// How long one request waits for shards to start. Shorter than the request timeout of clients, so
 /// that they can show the reason.
@@ -66,30 +67,29 @@ impl Cluster {
     /// Adds shards, and waits until all shards that were ever added serve. Idempotent.
     ///
     /// # Errors
-    /// The number is out of range, the feature level is too low, the nodes of a new shard or the
+    /// The number is out of range, the nodes of a new shard or the
     /// catalog are unavailable, or the shards do not start in time.
     #[boxed]
     pub async fn add_shards(&self, request: AddShards) -> Result<AddedShards, Error> {
         let node = &self.0.shards;
         node.catalog_barrier(node.default_deadline()).await?;
-        let unavailable = node.supports(FeatureLevel::AUTOPILOT).then(|| {
-            let is_unavailable =
-                |it: &NodeId| !self.0.raft.reachable(*it) || self.is_known_low(*it);
-            Vec::from_iter(self.known_nodes().into_keys().filter(is_unavailable))
-        });
-        let avoided = unavailable.as_deref().unwrap_or_default();
-        let added = self.with_catalog(|catalog| plan_request(catalog, request, avoided))?;
+        let is_unavailable = |it: &NodeId| !self.0.raft.reachable(*it) || self.is_known_low(*it);
+        let unavailable = Vec::from_iter(self.known_nodes().into_keys().filter(is_unavailable));
+        let added = self.with_catalog(|catalog| plan_request(catalog, request, &unavailable))?;
         added.shards.iter().try_for_each(|shard| self.check_reachable(shard))?;
         if request.dry_run {
             return Ok(added);
         }
         if !added.shards.is_empty() {
-            self.propose(Command::AddShards { total: added.total, unavailable }).await?;
+            let (total, unavailable) = (added.total, Some(unavailable));
+            self.propose(Command::AddShards { total, unavailable }).await?;
             tracing::info!(total = added.total, "added shards");
         }
         // A repeat runs these steps too, because the first request may have ended before them.
         if !added.shards.is_empty() || self.with_catalog(Catalog::has_added_shards) {
             self.wait_until_serving(added.total).await?;
+            // Best effort: a node also raises a shard before its first command there.
+            let _ = tokio::time::timeout(self.0.options.call_timeout(), raise_shards(node)).await;
             // Best effort: leaders also move by themselves, after `leader_keep_ms`.
             let transfers = Box::pin(self.prefer_leaders());
             let _ = tokio::time::timeout(self.0.options.call_timeout(), transfers).await;
@@ -170,9 +170,6 @@ fn plan_request(
     let cluster = catalog.cluster().ok_or_else(Error::not_ready)?;
     let active = catalog.nodes().filter(|node| node.state == NodeState::Active).count();
     let total = request.resolve(cluster.shard_count, active)?;
-    if total > cluster.shard_count {
-        cluster.feature_level.require(FeatureLevel::ADD_SHARDS, "adding shards")?;
-    }
     Ok(AddedShards { total, shards: plan::plan_shards(catalog, total, unavailable) })
 }
 

@@ -3,17 +3,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use kontiki_proto::node::control_shard_request::Action;
 use kontiki_proto::node::{ControlShardRequest, InviteRequest};
 use kontiki_raft::ControlError;
 use kontiki_state::catalog::kafka::KafkaCommand;
 use kontiki_state::catalog::{Command, FeatureLevel, MoveReason, NodeState, ReplicaOrder, plan};
-use kontiki_state::partition;
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 use tokio::time::Instant;
 
-use super::{Cluster, is_follower};
+use super::{Cluster, is_follower, upgrade};
 use kontiki_shards::{Code, Error, Kind, boxed};
 
 const PLACEMENT_CHANGED: Code = Code(241);
@@ -145,14 +143,7 @@ impl Cluster {
         let level = level.map_or(FeatureLevel::NEWEST, FeatureLevel);
         self.propose(Command::SetFeatureLevel { level }).await?;
         // Otherwise the messages of the next seconds would still be stored at the old level.
-        let node = &self.0.shards;
-        if let Some(level) = node.shard_level() {
-            let shards = node.catalog.read(|it| Vec::from_iter(it.serving_shards()));
-            let raise =
-                |it| node.call_partitions_default(it, partition::Command::RaiseLevel { level });
-            let _ =
-                tokio::time::timeout(ADOPTION_WAIT, join_all(shards.into_iter().map(raise))).await;
-        }
+        let _ = tokio::time::timeout(ADOPTION_WAIT, upgrade::raise_shards(&self.0.shards)).await;
         Ok(level.0)
     }
 
@@ -179,19 +170,16 @@ impl Cluster {
         }
     }
 
-    /// Like [`move_shard`](Self::move_shard), and makes the first node the preferred leader if the
-    /// feature level allows it.
+    /// Like [`move_shard`](Self::move_shard), and makes the first node the preferred leader.
     ///
     /// # Errors
     /// As [`move_shard`](Self::move_shard).
     #[boxed]
     pub async fn reassign_shard(&self, shard: ShardId, order: ReplicaOrder) -> Result<(), Error> {
         self.move_shard(shard, order.nodes.clone()).await?;
-        if self.0.shards.supports(FeatureLevel::REPLICA_ORDER) {
-            self.order_replicas(shard, Some(order)).await?;
-            // A tool verifies the order through any node.
-            Box::pin(self.0.shards.sync_catalog_all()).await;
-        }
+        self.order_replicas(shard, Some(order)).await?;
+        // A tool verifies the order through any node.
+        Box::pin(self.0.shards.sync_catalog_all()).await;
         Ok(())
     }
 

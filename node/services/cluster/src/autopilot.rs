@@ -13,9 +13,7 @@ use std::sync::{Mutex, MutexGuard};
 
 use kontiki_proto::node::status_response::WaitingMove;
 use kontiki_shards::{Error, boxed};
-use kontiki_state::catalog::{
-    AutopilotMode, Catalog, Command, FeatureLevel, NodeState, Outage, plan,
-};
+use kontiki_state::catalog::{AutopilotMode, Catalog, Command, NodeState, plan};
 use kontiki_storage::id::{NodeId, ShardId};
 
 use self::observe::NodeTimers;
@@ -52,18 +50,11 @@ impl Cluster {
     /// Sets the autopilot's mode. Running moves continue.
     ///
     /// # Errors
-    /// The feature level is too low, or the catalog is unavailable.
+    /// The catalog is unavailable.
     #[boxed]
     pub async fn set_autopilot(&self, mode: AutopilotMode) -> Result<(), Error> {
-        let node = &self.0.shards;
-        node.catalog_barrier(node.default_deadline()).await?;
-        if mode != AutopilotMode::Off {
-            node.require_level(FeatureLevel::AUTOPILOT, "the autopilot")?;
-        }
-        if node.supports(FeatureLevel::AUTOPILOT) {
-            self.propose(Command::SetAutopilot(mode)).await?;
-            node.sync_catalog_all().await;
-        }
+        self.propose(Command::SetAutopilot(mode)).await?;
+        self.0.shards.sync_catalog_all().await;
         Ok(())
     }
 
@@ -80,7 +71,7 @@ impl Cluster {
             let leadership = leaders.get(&placement.shard).filter(|_| is_current);
             outages::conditions(placement, leadership, reports)
         });
-        let (stored, now) = (stored_outages(catalog), tokio::time::Instant::now());
+        let (stored, now) = (catalog.outages(), tokio::time::Instant::now());
         let outages = &mut self.0.autopilot.lock().outages;
         outages.update(conditions, stored, &self.0.options, now);
         outages.forget_explained(reports);
@@ -88,7 +79,7 @@ impl Cluster {
 
     async fn store_outages(&self) {
         let changed = self.with_catalog(|catalog| {
-            self.0.autopilot.lock().outages.changed(stored_outages(catalog)?, &self.0.options)
+            self.0.autopilot.lock().outages.changed(catalog.outages(), &self.0.options)
         });
         if let Some(outages) = changed
             && let Err(error) = self.propose(Command::RecordOutages(outages)).await
@@ -125,7 +116,9 @@ impl Cluster {
                 tracing::debug!(%node, %error, "failed to remove a drained node");
             }
         }
-        self.store_outages().await;
+        if self.0.shards.catalog.is_at_floor() {
+            self.store_outages().await;
+        }
     }
 
     /// Proposes a move.
@@ -144,11 +137,6 @@ impl Cluster {
             tokio::time::sleep(interval.saturating_mul(checks)).await;
         }
     }
-}
-
-/// Returns the stored outages; `None` if the feature level does not allow storing them.
-fn stored_outages(catalog: &Catalog) -> Option<&[Outage]> {
-    (catalog.cluster()?.feature_level >= FeatureLevel::STORED_OUTAGES).then(|| catalog.outages())
 }
 
 fn drained_nodes(catalog: &Catalog) -> Vec<NodeId> {

@@ -24,7 +24,7 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use super::identity::{Identity, Membership};
-use super::{Cluster, MemberState, is_follower, new_follower};
+use super::{Cluster, MemberState, is_follower, new_follower, upgrade};
 use kontiki_shards::{Backoff, Code, Error, boxed};
 
 const BACKOFF: Backoff = Backoff::from_millis(100, 2_000);
@@ -327,6 +327,7 @@ impl Cluster {
         address: &str,
         member: &IdentifyResponse,
     ) -> Result<(), String> {
+        upgrade::check_release(member)?;
         let invited_to = self.0.invited_to.lock().expect("nothing panics under this lock").clone();
         let invited = invited_to.as_ref() == Some(&member.cluster_id);
         let request = JoinRequest { spec: encode_spec(&self.spec()), invited };

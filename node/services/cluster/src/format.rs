@@ -4,13 +4,16 @@
 use crate::Cluster;
 
 impl Cluster {
-    pub(super) async fn record_feature_level(&self) {
+    /// Returns whether the level is recorded.
+    pub(super) async fn record_feature_level(&self) -> bool {
         let mut identity = self.identity();
         if identity.raise_format(self.0.shards.feature_level())
             && let Err(error) = self.store_identity(identity).await
         {
             tracing::warn!(%error, "failed to record the feature level; retrying");
+            return false;
         }
+        true
     }
 }
 
@@ -30,11 +33,12 @@ mod tests {
         let row = || engine.get(Family::State, &key::identity()).unwrap();
         let mut identity = open().await.unwrap();
         let released = row();
-        assert!(!identity.raise_format(FeatureLevel(7)), "a rollback is still possible");
+        assert!(!identity.is_at_floor());
 
         assert!(identity.raise_format(FeatureLevel::NEWEST));
         identity.store(engine.as_ref()).await.unwrap();
         assert_ne!(row(), released);
+        assert!(identity.is_at_floor() && !identity.raise_format(FeatureLevel::FLOOR));
         assert_eq!(open().await.unwrap(), identity);
 
         assert!(identity.raise_format(FeatureLevel(FeatureLevel::NEWEST.0 + 1)));

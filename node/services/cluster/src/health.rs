@@ -12,7 +12,7 @@
 //! * `damage`: the problems of damaged record batches
 //! * `fitness`: the problems of slow and isolated nodes, and of links
 //! * `grace`: a running grace period, and one that low disk space has ended
-//! * `membership`: the problem of a node that has not joined
+//! * `membership`: the problems of a node that has not joined, or waits for an upgrade
 //! * `overload`: the resources of which nodes are short
 //! * `placement`: the problems of blocked moves and too few shards
 //! * `restore`: the problem of an unfinished restore, and the notice of a standby
@@ -167,6 +167,7 @@ impl Cluster {
         description.problems.extend(self.grace_notice());
         description.problems.extend(access::unenforced_rules(&self.view().reports));
         description.problems.extend(self.membership_problem(description.time_ms));
+        description.problems.extend(self.upgrade_problem(description.time_ms));
         description.problems.sort_by_key(|problem| problem.kind);
         description
     }
@@ -186,6 +187,9 @@ impl Cluster {
         }
         if self.0.raft.shard(ShardId::CATALOG).is_some_and(|catalog| catalog.is_withdrawn()) {
             return Err("the disk of this node is stalled: use another node".to_owned());
+        }
+        if let Some(Problem { text, advice, .. }) = self.upgrade_problem(0) {
+            return Err(format!("{text}: {advice}"));
         }
         self.0.health.latest().ready.clone()?;
         if self.latest().is_halted(ShardId::CATALOG) {

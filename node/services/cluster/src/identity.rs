@@ -22,8 +22,8 @@ pub struct Identity {
     /// The cluster, once the node belongs to one.
     #[n(2)]
     pub membership: Option<Membership>,
-    /// The version of the data directory's format. From [`FeatureLevel::DIRECTORY_FORMAT`] on, it
-    /// is the cluster's feature level, so that releases that are too old reject the directory.
+    /// The version of the data directory's format: the cluster's feature level, so that releases
+    /// that are too old reject the directory. It is the key layout's version until a level is known.
     #[n(3)]
     format: u32,
     /// The id of the cluster that this node has started to bootstrap. The node may resume that
@@ -137,7 +137,7 @@ impl Identity {
         if level > FeatureLevel::NEWEST {
             return Err(IdentityError::FeatureLevel(level));
         }
-        if level < FeatureLevel::DIRECTORY_FORMAT && identity.format != u32::from(key::VERSION) {
+        if !level.is_in_directory_format() && identity.format != u32::from(key::VERSION) {
             let (found, supported) = (identity.format, key::VERSION);
             return Err(IdentityError::Layout { found, supported });
         }
@@ -156,10 +156,15 @@ impl Identity {
         }
     }
 
+    /// Whether the cluster has reached the floor.
+    pub(super) fn is_at_floor(&self) -> bool {
+        FeatureLevel(self.format) >= FeatureLevel::FLOOR
+    }
+
     /// Raises the data directory's format version to the cluster's feature level. Returns whether
     /// it changed.
     pub(super) fn raise_format(&mut self, level: FeatureLevel) -> bool {
-        let is_higher = level >= FeatureLevel::DIRECTORY_FORMAT && level.0 > self.format;
+        let is_higher = level.0 > self.format;
         if is_higher {
             self.format = level.0;
         }

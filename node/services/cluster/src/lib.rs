@@ -8,6 +8,7 @@
 //! * `identity`: the node's identity on disk
 //! * `bootstrap`: bootstraps or joins a cluster
 //! * `admission`: prevents a second cluster, and duplicate node ids
+//! * `upgrade`: raises the data of older releases to the oldest level that services support
 //! * `replicas`: creates and drops the node's replicas
 //! * `leader`: changes the Raft groups that the node leads
 //! * `fitness`: judges how well the node can lead and serve
@@ -43,6 +44,7 @@ mod member_state;
 mod peers;
 mod replicas;
 mod suspended;
+mod upgrade;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -52,7 +54,7 @@ use std::time::Duration;
 use documented::DocumentedFields;
 use futures_util::future::BoxFuture;
 use kontiki_raft::{Dialer, RaftNode};
-use kontiki_state::catalog::{Catalog, Command, DiskId, FeatureLevel, NodeSpec, Reply};
+use kontiki_state::catalog::{Catalog, Command, DiskId, NodeSpec, Reply};
 use kontiki_storage::Engine;
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 use serde::{Deserialize, Serialize};
@@ -249,6 +251,9 @@ impl Cluster {
     pub fn new(start: Start) -> Result<Self, kontiki_shards::InvalidOption> {
         start.options.validate()?;
         let node = start.spec.node;
+        if start.identity.is_at_floor() {
+            start.shards.catalog.set_at_floor();
+        }
         Ok(Self(Arc::new(Inner {
             node,
             spec: start.spec,
@@ -283,10 +288,11 @@ impl Cluster {
     /// groups that it leads in line with the catalog. Runs until the process exits.
     ///
     /// # Errors
-    /// Storage fails before the node has any replica, or this node has bootstrapped a second
-    /// cluster although it already belongs to one.
+    /// Storage fails before the node has any replica, this node has bootstrapped a second cluster
+    /// although it already belongs to one, or a running member's release is too old.
     pub fn run(&self) -> BoxFuture<'_, Result<(), Error>> {
         let membership = async move {
+            self.refuse_older_peers().await?;
             while self.run_as_member().await? {
                 self.reset_for_rejoin().await?;
             }
@@ -295,6 +301,7 @@ impl Cluster {
         Box::pin(async move {
             tokio::select! {
                 done = membership => done,
+                Err(error) = self.reach_floor() => Err(error),
                 () = self.watch_health() => Ok(()),
             }
         })
@@ -349,22 +356,16 @@ impl Cluster {
     /// Runs one reconciliation with the catalog: updates peers, local replicas, and the Raft groups
     /// that this node leads.
     async fn check(&self, peers: &mut peers::PeerTracker) {
-        if self.0.shards.supports(FeatureLevel::JOURNAL) {
+        // Until then, the directory stays in a format that its old release can open.
+        if self.0.shards.catalog.is_at_floor() && self.record_feature_level().await {
             self.0.engine.allow_journal();
-        }
-        if self.0.shards.supports(FeatureLevel::RANGE_COPY) {
+            self.0.raft.allow_payload_journal();
             self.0.raft.allow_range_copy();
         }
         let mut up = self.known_nodes();
         up.retain(|node, _| self.0.raft.reachable(*node));
         let is_up = |node| node == self.0.node || up.contains_key(&node);
         self.0.raft.throttle_copies(self.with_catalog(|it| it.copy_throttle(self.0.node, is_up)));
-        // Read the level first, so that older releases refuse a directory with journaled payloads.
-        let may_journal = self.0.shards.supports(FeatureLevel::JOURNALED_PAYLOADS);
-        self.record_feature_level().await;
-        if may_journal {
-            self.0.raft.allow_payload_journal();
-        }
         self.update_peers(peers);
         self.store_members().await;
         self.check_catalog_replica().await;

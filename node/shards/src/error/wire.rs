@@ -45,6 +45,13 @@ impl Error {
         Self { retry_after_ms: 500, ..error }
     }
 
+    /// Returns the error for a node whose cluster has not reached the floor of feature levels.
+    pub(crate) fn upgrade_waiting() -> Self {
+        let detail = "the cluster is upgrading the data of an older release: wait, or run `kontiki \
+                      cluster health` to see which nodes it waits for";
+        Self { detail: detail.to_owned(), ..Self::not_ready() }
+    }
+
     /// Returns the error for a node whose copy of the catalog may be out of date.
     #[must_use]
     pub fn not_caught_up() -> Self {

@@ -2,7 +2,6 @@
 //! schemas.
 
 use kontiki_filter::{Evaluation, Filter, Headers, Message, Meta};
-use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::filter::FilterText;
 
 use super::{compile_for_scan, message_bytes, run};
@@ -36,25 +35,6 @@ impl ScanFilter {
         let filters = filters.map_err(|why| Error::new(Kind::Invalid, Code::INVALID_FIELD, why))?;
         let decoder = node.validator().ok_or_else(Error::stopping)?.decoder(source, subjects);
         Ok(Self { filters, decoder: Some(decoder) })
-    }
-
-    /// Compiles the filter of a queue's scan or new redrive. A redrive must select the messages
-    /// that a scan has shown, so neither decodes while an older node can become the leader.
-    ///
-    /// # Errors
-    /// As [`new`](Self::new); or the feature level is too low for `search()`.
-    pub fn of_queue(
-        node: &Node,
-        queue: &str,
-        filter: &FilterText,
-        subjects: NameFilter,
-    ) -> Result<Self, Error> {
-        let Self { filters, decoder } = Self::new(node, queue, Some(filter), None, subjects)?;
-        let level = FeatureLevel::DECODING_FILTERS;
-        if filters.iter().any(Filter::has_search) {
-            node.require_level(level, "a text search in a queue")?;
-        }
-        Ok(Self { filters, decoder: decoder.filter(|_| node.supports(level)) })
     }
 
     /// Whether the result can depend on schemas.

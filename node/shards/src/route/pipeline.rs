@@ -123,20 +123,17 @@ impl Pipeline {
         Target { leader, term, replica: router.0.raft.shard(self.shard), has_quorum }
     }
 
-    /// Enables envelopes once the cluster supports them. The catalog's commands need none, because
-    /// they are not pipelined.
-    ///
-    /// A `RaiseLevel` without an envelope must come first in the log. It stops a node that was
-    /// started with an older release, which would otherwise reject each envelope and continue.
+    /// Raises the shard to the cluster's level, because a new one starts at the oldest, and then
+    /// enables envelopes. The catalog's commands need none, because they are not pipelined.
     pub(super) fn raise_level(self: &Arc<Self>, router: &Router) {
-        let level = FeatureLevel::CHECKED_ORDER;
         if self.is_raising.load(Ordering::Relaxed)
             || self.shard == ShardId::CATALOG
-            || router.0.catalog.read(|it| it.cluster().is_none_or(|one| one.feature_level < level))
+            || !router.0.catalog.is_at_floor()
             || self.is_raising.swap(true, Ordering::Relaxed)
         {
             return;
         }
+        let level = router.0.catalog.feature_level();
         let command = Command::from(partition::Command::RaiseLevel { level }).encode();
         let deadline = Instant::now() + Duration::from_millis(router.0.options.timeout_ms);
         let options = ProposeOptions::applied_by(deadline).with_retries(Retries::Safe);

@@ -183,41 +183,32 @@ pub(crate) struct Outages {
     counters: BTreeMap<ReplicaKey, Counter>,
     /// The replicas that were given up on a node that seems to work, and when.
     abandoned: BTreeMap<ReplicaKey, Instant>,
-    /// Whether the counts predate the feature level that stores them, and have not been stored yet.
-    is_unstored: bool,
     updated_at: Option<Instant>,
 }
 
 impl Outages {
-    /// Counts the time since the last update. `stored` is `None` if the feature level does not
-    /// allow storing outages.
+    /// Counts the time since the last update.
     pub(crate) fn update(
         &mut self,
         conditions: impl IntoIterator<Item = (ReplicaKey, Condition)>,
-        stored: Option<&[Outage]>,
+        stored: &[Outage],
         options: &Options,
         now: Instant,
     ) {
         let elapsed = now.duration_since(self.updated_at.replace(now).unwrap_or(now));
         let elapsed = elapsed.min(options.check_interval().saturating_mul(CHECKS_PER_UPDATE_MAX));
-        self.is_unstored = stored.is_none_or(|stored| {
-            self.is_unstored && stored.is_empty() && self.changed(stored, options).is_some()
-        });
-        let stored = stored.filter(|_| !self.is_unstored);
-        let (stored, mut before) = (stored.map(durations), std::mem::take(&mut self.counters));
+        let (all_stored, mut before) = (durations(stored), std::mem::take(&mut self.counters));
         for (key, condition) in conditions {
-            let stored = stored.as_ref().map(|all| all.get(&key).copied().unwrap_or_default());
-            let new = Counter { downtime: stored.unwrap_or_default(), ..Counter::default() };
+            let stored = all_stored.get(&key).copied().unwrap_or_default();
+            let new = Counter { downtime: stored, ..Counter::default() };
             let mut counter = before.remove(&key).unwrap_or(new);
             counter.count(condition, elapsed, options, now);
             // The catalog's leader stores each step, so a larger difference is this node's error.
-            if let Some(stored) = stored {
-                let margin = options.outage_step().saturating_mul(3);
-                let (low, high) = (stored.saturating_sub(margin), stored.saturating_add(margin));
-                // A starting node's catalog is outdated at first.
-                let low = if condition == Condition::Unknown { stored } else { low };
-                counter.downtime = counter.downtime.clamp(low, high);
-            }
+            let margin = options.outage_step().saturating_mul(3);
+            let (low, high) = (stored.saturating_sub(margin), stored.saturating_add(margin));
+            // A starting node's catalog is outdated at first.
+            let low = if condition == Condition::Unknown { stored } else { low };
+            counter.downtime = counter.downtime.clamp(low, high);
             self.counters.insert(key, counter);
         }
         before.retain(|_, it| it.is_down && it.downtime >= options.replanning_delay());

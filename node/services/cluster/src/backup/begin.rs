@@ -93,7 +93,7 @@ impl Backups {
         let released = by_leader.keys().map(|node| self.release_on(*node, backup));
         let released: Result<Vec<Duration>, Error> = join_all(released).await.into_iter().collect();
         let mut paused = held.and(released);
-        if paused.is_ok() && cluster.feature_level >= FeatureLevel::ADD_SHARDS {
+        if paused.is_ok() {
             paused = Box::pin(self.check_shard_count(cluster.shard_count)).await.and(paused);
         }
         match paused {

@@ -2,7 +2,7 @@
 
 use futures_util::future::try_join_all;
 use kontiki_shards::{Error, boxed};
-use kontiki_state::catalog::{Catalog, Command, FeatureLevel};
+use kontiki_state::catalog::{Catalog, Command};
 use kontiki_state::era::Era;
 use kontiki_state::grace::GraceChange;
 use kontiki_state::restore::{BackupId, NewEra, QueueEnds, RestoreCommand};
@@ -16,10 +16,9 @@ const DELAY_MS_MAX: i64 = 60_000;
 impl Backups {
     /// Returns the terms of a restore that finishes now.
     pub(super) fn new_era(&self, era: Era, ends: QueueEnds) -> NewEra {
-        let (grace_until_ms, wall_ms) = (self.node.grace_until_ms(), self.node.wall_ms());
-        let interrupts_leases = self.node.supports(FeatureLevel::RESTORED_LEASES);
+        let (grace_until_ms, wall_ms) = (Some(self.node.grace_until_ms()), self.node.wall_ms());
         let is_planned = self.node.catalog.read(|catalog| catalog.has_just_switched(wall_ms));
-        NewEra { era, ends, grace_until_ms, interrupts_leases, is_planned }
+        NewEra { era, ends, grace_until_ms, interrupts_leases: true, is_planned }
     }
 
     /// Returns the terms for data shards, with the end of the catalog's period. If the restore was

@@ -6,7 +6,6 @@ use bytes::Bytes;
 use kontiki_raft::{ShardCopy, checksum};
 use kontiki_shards::leader_read::ReadContext;
 use kontiki_shards::{Error, Node, check_corruption};
-use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::catalog::backup::export_row;
 use kontiki_storage::engine::KeyRange;
 use kontiki_storage::id::ShardId;
@@ -114,7 +113,7 @@ impl PartSender {
 
     async fn send_rows(&self, range: KeyRange) -> Result<Option<()>, Error> {
         let is_catalog = self.shard == ShardId::CATALOG;
-        let has_digest = !is_catalog && self.node.supports(FeatureLevel::INCREMENTAL_BACKUPS);
+        let has_digest = !is_catalog;
         let cluster =
             || self.node.catalog.read(|it| it.cluster().cloned()).ok_or_else(Error::not_ready);
         let (cluster, secrets) =

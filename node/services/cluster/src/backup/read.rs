@@ -8,7 +8,6 @@ use kontiki_proto::node::snapshot_part::Row;
 use kontiki_proto::node::{CopyPart, Failure, KnownRange, ReadCopyRequest};
 use kontiki_raft::PeerChannel;
 use kontiki_shards::{Error, boxed};
-use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::restore::BackupId;
 use kontiki_storage::id::{NodeId, ShardId};
 use tokio::sync::mpsc;
@@ -61,10 +60,6 @@ impl Backups {
         secrets: bool,
     ) -> Result<BackupPartStream, Error> {
         parts::validate(shard, &after, &known)?;
-        if secrets {
-            // An older node would remove them.
-            self.node.require_level(FeatureLevel::STANDBY, "a backup with secrets")?;
-        }
         if node == self.node.id {
             return self.read_local(backup, shard, after, known, secrets);
         }

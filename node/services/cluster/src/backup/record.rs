@@ -1,7 +1,7 @@
 //! Records in the catalog that a client has stored a backup completely.
 
 use kontiki_shards::{Error, boxed};
-use kontiki_state::catalog::{Command, FeatureLevel};
+use kontiki_state::catalog::Command;
 
 use crate::backup::Backups;
 
@@ -9,10 +9,9 @@ impl Backups {
     /// Records the point in time of a complete backup, unless a newer one is recorded.
     ///
     /// # Errors
-    /// The feature level is too low, the time is not positive, or the catalog is unavailable.
+    /// The time is not positive, or the catalog is unavailable.
     #[boxed]
     pub async fn record(&self, time_ms: i64) -> Result<(), Error> {
-        self.node.require_level(FeatureLevel::LAST_BACKUP, "recording a backup")?;
         let deadline = self.node.default_deadline();
         self.node.call_catalog(Command::RecordBackup { time_ms }, deadline).await.map(drop)
     }

@@ -11,12 +11,13 @@ use kontiki_proto::node::snapshot_part::Row;
 use kontiki_raft::checksum;
 use kontiki_shards::{Code, Error, Kind, boxed};
 use kontiki_state::Rejection;
-use kontiki_state::catalog::access::{Password, can_have_password};
+use kontiki_state::catalog::access::can_have_password;
 use kontiki_state::catalog::{AlterUser, Catalog, Command, FeatureLevel, Origin};
 use kontiki_state::era::Era;
 use kontiki_state::mutant::{self, Mutant};
+use kontiki_state::partition;
 use kontiki_state::restore::{
-    BackupId, Progress, QueueEnds, RestoreCommand, RestoreStatus, RestoredRow,
+    BackupId, NewEra, Progress, QueueEnds, RestoreCommand, RestoreStatus, RestoredRow,
 };
 use kontiki_storage::id::ShardId;
 
@@ -81,7 +82,7 @@ impl Backups {
                 cluster.shard_count
             ));
         }
-        let required_level = FeatureLevel(feature_level).max(FeatureLevel::RESTORE);
+        let required_level = FeatureLevel(feature_level);
         if let Err(error) = cluster.feature_level.require(required_level, "restoring this backup") {
             return conflict(error.to_string());
         }
@@ -130,7 +131,7 @@ impl Backups {
         let (catalog_parts, is_finished) = self.check_parts(backup, &parts).await?;
         let others = || parts.iter().filter(|(shard, _)| **shard != ShardId::CATALOG);
         let mut era = None;
-        if self.node.supports(FeatureLevel::RESTORE_ERAS) && !mutant::is(Mutant::RestoreReusesIds) {
+        if !mutant::is(Mutant::RestoreReusesIds) {
             let ends = try_join_all(others().map(|(shard, _)| self.queue_ends(*shard, backup)));
             // During a move, two shards have the queue. The copy that stays is never the shorter.
             let mut ends: Vec<_> = ends.await?.into_iter().flatten().collect();
@@ -170,26 +171,32 @@ impl Backups {
             None => None,
         };
         let finish = |(shard, parts): (&ShardId, &u64)| {
-            let era = era.clone();
-            self.propose_restore(*shard, RestoreCommand::Finish { backup, parts: *parts, era })
+            self.finish_shard(*shard, backup, *parts, era.clone())
         };
         try_join_all(others().map(finish)).await?;
         self.node.sync_catalog_all().await;
         Ok(())
     }
 
+    /// Makes a data shard's rows visible, and raises it from its backup's level to the cluster's.
+    pub(super) async fn finish_shard(
+        &self,
+        shard: ShardId,
+        backup: BackupId,
+        parts: u64,
+        era: Option<NewEra>,
+    ) -> Result<(), Error> {
+        self.propose_restore(shard, RestoreCommand::Finish { backup, parts, era }).await?;
+        let raise = partition::Command::RaiseLevel { level: self.node.feature_level() };
+        self.node.call_partitions_default(shard, raise).await.map(drop)
+    }
+
     /// Keeps tokens and certificates from reaching restored users, at a feature level at which the
     /// restore does not.
     async fn mark_as_local(&self, users: Vec<String>) -> Result<(), Error> {
-        if !self.node.supports(FeatureLevel::SQS_AMQP) {
-            // No users are restored.
-            return Ok(());
-        }
-        let origin = self.node.supports(FeatureLevel::LOCAL_USERS).then_some(Origin::Unknown);
         for name in users {
-            let password = origin.is_none().then(Password::placeholder);
-            let alter =
-                Command::AlterUser(AlterUser { name, password, origin, ..AlterUser::default() });
+            let origin = Some(Origin::Unknown);
+            let alter = Command::AlterUser(AlterUser { name, origin, ..AlterUser::default() });
             self.node.call_catalog(alter, self.node.default_deadline()).await?;
         }
         Ok(())

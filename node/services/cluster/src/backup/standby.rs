@@ -24,11 +24,10 @@ impl Backups {
     /// Returns the progress of a cluster that is, or was, a standby.
     ///
     /// # Errors
-    /// The catalog is unavailable, or the feature level is too low.
+    /// The catalog is unavailable.
     #[boxed]
     pub async fn describe_standby(&self) -> Result<Option<Progress>, Error> {
         self.node.catalog_barrier(self.node.default_deadline()).await?;
-        self.node.require_level(FeatureLevel::STANDBY, "a standby")?;
         Ok(self.node.catalog.read(|catalog| catalog.standby().map(|(it, _)| it.clone())))
     }
 
@@ -88,7 +87,6 @@ impl Backups {
         (after, last): (Bytes, Bytes),
         (rows, crc): (Vec<Row>, u32),
     ) -> Result<RestoreStatus, Error> {
-        self.node.require_level(FeatureLevel::STANDBY, "a standby")?;
         let (rows, payloads) = checked_rows(rows, crc)?;
         let (after, last) = (after.to_vec(), last.to_vec());
         let command = RestoreCommand::Replace { backup, number, after, last, rows };

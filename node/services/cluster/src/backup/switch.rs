@@ -4,7 +4,7 @@
 use futures_util::future::try_join_all;
 use kontiki_shards::{Error, ProposeOptions, Retries, boxed};
 use kontiki_state::Rejection;
-use kontiki_state::catalog::{Catalog, FeatureLevel};
+use kontiki_state::catalog::Catalog;
 use kontiki_state::shard::Command;
 use kontiki_state::switch::{Decision, Fence, Phase, SwitchCommand};
 use kontiki_storage::id::ShardId;
@@ -95,7 +95,6 @@ impl Backups {
             return Err(Error::invalid("the switch", "malformed", expected));
         }
         let followed = self.describe_standby().await?.and_then(|it| it.standby);
-        self.node.require_level(FeatureLevel::PLANNED_SWITCH, "a planned switch")?;
         let own = self.node.catalog.read(|it| it.cluster().map(|it| it.cluster_id.clone()));
         let own = own.ok_or_else(Error::not_ready)?;
         let is_standby = own == standby && followed.is_some_and(|it| it.primary == primary);
@@ -103,8 +102,6 @@ impl Backups {
             SwitchStep::Fence if own == primary => (Phase::Fencing, Phase::Fenced),
             SwitchStep::Lift if own == primary => (Phase::Lifting, Phase::Lifted),
             SwitchStep::Finish if own == primary => {
-                self.node
-                    .require_level(FeatureLevel::RESTORED_LEASES, "recording a switch's end")?;
                 let fence = Fence { number, phase: Phase::Finished, standby };
                 return self.propose_switch(ShardId::CATALOG, SwitchCommand::Fence(fence)).await;
             }
@@ -128,15 +125,11 @@ impl Backups {
         };
         let propose = |shard, phase| {
             let fence = Fence { number, phase, standby: standby.clone() };
-            let is_timed =
-                phase == Phase::Fencing && self.node.supports(FeatureLevel::RESTORED_LEASES);
-            self.propose_switch(
-                shard,
-                match is_timed {
-                    true => SwitchCommand::Begin(fence, self.node.wall_ms()),
-                    false => SwitchCommand::Fence(fence),
-                },
-            )
+            let command = match phase == Phase::Fencing {
+                true => SwitchCommand::Begin(fence, self.node.wall_ms()),
+                false => SwitchCommand::Fence(fence),
+            };
+            self.propose_switch(shard, command)
         };
         propose(ShardId::CATALOG, begun).await?;
         // No shard is added from here on, unless the fence is lifted: then none needs a command.

@@ -3,16 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::try_join_all;
 use kontiki_raft::Shard;
 use kontiki_shards::{Code, Error, Kind, Node, boxed, spawn_for_request};
-use kontiki_state::catalog::{Catalog, Command, FeatureLevel, NodeState, PartitionPlacement};
+use kontiki_state::catalog::{Catalog, Command, NodeState, PartitionPlacement};
 use kontiki_state::restore::{BackupId, RestoreCommand, RestoreStatus};
-use kontiki_state::{partition, shard};
+use kontiki_state::shard;
 use kontiki_storage::id::ShardId;
 use tokio::time::Instant;
 
 use crate::backup::Backups;
+use crate::upgrade::raise_shards;
 
 /// Interval between checks for shards whose restore was left unfinished.
 const FINISH_CHECK: Duration = Duration::from_secs(2);
@@ -33,7 +33,7 @@ impl Backups {
         };
         let store = || node.catalog.read(|it| it.only_default_store().map(|store| store.topic));
         let earlier_store = store();
-        if node.supports(FeatureLevel::RESTORE_AFTER_USE) && node.catalog.read(is_candidate) {
+        if node.catalog.read(is_candidate) {
             self.prepare_shards().await?;
             // This is last, because the next read creates the store again. A client that
             // disconnects must not leave it half deleted.
@@ -60,15 +60,7 @@ impl Backups {
             }
         }
         // A shard discards its leftover rows only once it has adopted the level.
-        let shards = node.catalog.read(|it| Vec::from_iter(it.serving_shards()));
-        let raise = |shard| async move {
-            let command = partition::Command::RaiseLevel { level: node.feature_level() };
-            match node.call_partitions_default(shard, command).await {
-                Err(error) if !error.is_restoring() => Err(error),
-                Ok(_) | Err(_) => Ok(()),
-            }
-        };
-        try_join_all(shards.into_iter().map(raise)).await.map(drop)
+        raise_shards(node).await
     }
 
     /// Returns why a request for a deleted topic could still reach a restored one with its id.
@@ -105,8 +97,7 @@ impl Backups {
                 self.node.sync_catalog_all().await;
                 let (backup, parts) = (progress.backup, progress.done.parts);
                 let Ok(era) = self.era_of_shards(era, backup, vec![shard]).await else { continue };
-                let finish = RestoreCommand::Finish { backup, parts, era: Some(era) };
-                if let Err(error) = self.propose_restore(shard, finish).await {
+                if let Err(error) = self.finish_shard(shard, backup, parts, Some(era)).await {
                     tracing::debug!(%shard, %error, "failed to finish a restore; retrying");
                 }
             }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kontiki_state::catalog::{Catalog, FeatureLevel};
+use kontiki_state::catalog::Catalog;
 use kontiki_storage::id::NodeId;
 
 use super::problems::{Problem, ProblemKind, problem};
@@ -49,22 +49,13 @@ fn failing_issuers(node: NodeId, (failures, keyless): &IssuerReport) -> Option<P
 /// The text names no user, because more clients may read it than may list users.
 fn users_in_doubt(catalog: &Catalog) -> Option<Problem> {
     let count = Some(catalog.users_in_doubt()).filter(|count| *count > 0)?;
-    let (effect, first) = if catalog.cluster()?.feature_level >= FeatureLevel::LOCAL_USERS {
-        ("do not get their roles", String::new())
-    } else {
-        (
-            "may or may not get their roles",
-            format!("{}, which withholds them; ", FeatureLevel::RAISE_ADVICE),
-        )
-    };
     let text = format!(
         "a backup did not tell whether {count} of the users are local, and tokens with their \
-         names {effect}"
+         names do not get their roles"
     );
-    let advice = format!(
-        "{first}find the origin `unknown` in `kontiki user list`, and run `kontiki user alter NAME \
-         --external` if the user logs in with a token, or else `kontiki user alter NAME --local`"
-    );
+    let advice = "find the origin `unknown` in `kontiki user list`, and run `kontiki user alter \
+                  NAME --external` if the user logs in with a token, or else `kontiki user alter \
+                  NAME --local`";
     Some(problem(ProblemKind::UsersInDoubt, text, advice))
 }
 

@@ -1,9 +1,17 @@
-//! Reports that this node is not a member, and therefore cannot describe the cluster.
+//! Reports that this node is not a member, or that its cluster waits for an upgrade.
 
 use super::problems::{Problem, ProblemKind, problem};
-use crate::Cluster;
+use crate::{Cluster, upgrade};
 
 impl Cluster {
+    pub(super) fn upgrade_problem(&self, since_ms: i64) -> Option<Problem> {
+        self.0.shards.catalog.require_floor().err()?;
+        let obstacle = self.with_catalog(|it| it.cluster().map(|_| upgrade::obstacle(it)))?;
+        let reason = obstacle.unwrap_or_else(|| "not all shards are raised yet".to_owned());
+        let text = format!("no client is served until the old data is upgraded: {reason}");
+        Some(Problem { since_ms, ..problem(ProblemKind::UpgradeWaiting, text, upgrade::ADVICE) })
+    }
+
     pub(super) fn membership_problem(&self, since_ms: i64) -> Option<Problem> {
         if self.cluster_id().is_some() {
             return None;

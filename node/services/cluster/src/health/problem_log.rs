@@ -86,6 +86,7 @@ fn key(problem: &Problem) -> ProblemKey {
         }
         ProblemKind::NodeUnreachable
         | ProblemKind::NotJoined
+        | ProblemKind::UpgradeWaiting
         | ProblemKind::NoResponse
         | ProblemKind::DiskStalled
         | ProblemKind::LowDisk

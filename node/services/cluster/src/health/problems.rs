@@ -35,6 +35,8 @@ pub enum Severity {
 pub enum ProblemKind {
     /// The reporting node is empty, and has not joined a cluster.
     NotJoined,
+    /// The data of an older release has not been raised to the oldest supported feature level.
+    UpgradeWaiting,
     /// A shard has no quorum, because its replicas have halted after a panic.
     ShardHalted,
     /// The reporting node is cut off from the others, and sends its clients to them.
@@ -124,6 +126,7 @@ impl ProblemKind {
     pub fn name(self) -> &'static str {
         match self {
             Self::NotJoined => "not_joined",
+            Self::UpgradeWaiting => "upgrade_waiting",
             Self::ShardHalted => "shard_halted",
             Self::Isolated => "isolated",
             Self::NoQuorum => "no_quorum",
@@ -174,6 +177,7 @@ impl ProblemKind {
     pub fn severity(self) -> Severity {
         match self {
             Self::NotJoined
+            | Self::UpgradeWaiting
             | Self::ShardHalted
             | Self::Isolated
             | Self::NoQuorum

@@ -26,12 +26,7 @@ impl Fixture {
         let options = Options::default();
         (0..seconds).find(|second| {
             self.now += Duration::from_secs(1);
-            self.outages.update(
-                [(KEY, condition(*second))],
-                Some(&self.stored),
-                &options,
-                self.now,
-            );
+            self.outages.update([(KEY, condition(*second))], &self.stored, &options, self.now);
             if let Some(changed) = self.outages.changed(&self.stored, &options) {
                 (self.stored, self.writes) = (changed, self.writes + 1);
             }
@@ -87,22 +82,12 @@ fn a_node_that_missed_a_recovery_adopts_the_stored_count() {
 }
 
 #[test]
-fn raising_the_feature_level_keeps_the_count() {
-    let mut fixture = Fixture::new();
-    for _ in 0..=800 {
-        fixture.now += Duration::from_secs(1);
-        fixture.outages.update([(KEY, Condition::Failed)], None, &Options::default(), fixture.now);
-    }
-    assert_eq!(fixture.run(900, |_| Condition::Failed), Some(99));
-}
-
-#[test]
 fn a_replica_that_was_given_up_is_remembered_for_an_hour() {
     let mut fixture = Fixture::new();
     fixture.run(900, |_| behind(0, 0, None));
     let remembered = [0, 3_599, 3_600].map(|seconds| {
         let now = fixture.now + Duration::from_secs(seconds);
-        fixture.outages.update([], Some(&[]), &Options::default(), now);
+        fixture.outages.update([], &[], &Options::default(), now);
         fixture.outages.abandoned(KEY.0).len()
     });
     assert_eq!(remembered, [1, 1, 0]);
