@@ -26,7 +26,6 @@ use tokio::time::Instant;
 
 pub(crate) use self::records::load_local;
 use self::records::{MessageRecords, load, mark_qualified, postponement_ms, to_delivered};
-use crate::consumers::detached_error;
 use crate::consumers::{ConsumerStats, leader};
 use crate::delivery::dispatcher::PendingReceive;
 use crate::delivery::leased::LeaseGuard;
@@ -131,9 +130,6 @@ async fn receive(
     let queue = PartitionId(receive.queue);
     let waits = Duration::from_millis(receive.wait_ms.into());
     let mut until = (reading.started + waits).min(reading.deadline);
-    if receive.continues == Some(true) {
-        return Err(detached_error());
-    }
     if let Some(deliveries) = receive.deliveries.clone() {
         if receive.wait_ms == 0 {
             return empty_response(reading, until).await;
@@ -329,8 +325,7 @@ async fn admit(
         read_ahead: receive.read_ahead.unwrap_or(0),
         recipient: receive.recipient.clone(),
     };
-    let (queue, is_exclusive) = (PartitionId(receive.queue), receive.sole == Some(true));
-    queues.admit_receive(reading.replica, queue, params, is_exclusive, until)
+    queues.admit_receive(reading.replica, PartitionId(receive.queue), params, until)
 }
 
 fn check_in_flight(

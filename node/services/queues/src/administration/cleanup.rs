@@ -9,14 +9,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use futures_util::stream::{self, StreamExt as _};
 use kontiki_raft::Shard;
 use kontiki_shards::leader_read::ReadContext;
-use kontiki_state::catalog::{AlterTopic, Catalog, CatalogVersion, FeatureLevel};
+use kontiki_state::catalog::{Catalog, CatalogVersion};
 use kontiki_state::grace::Limit;
 use kontiki_state::queue::{ConsumerChange, read as rows};
-use kontiki_state::settings::Overrides;
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::time::Instant;
 
@@ -36,12 +34,10 @@ const SWEEP_MAX: Duration = Duration::from_secs(60);
 const SCAN_INTERVAL: Duration = Duration::from_secs(2);
 /// Interval for freeing the in-memory state of queues that no longer need it.
 const PRUNE_INTERVAL: Duration = Duration::from_secs(10);
-/// Maximum number of queues per cleanup round for which the catalog is told that they have had a
-/// consumer.
-const LABELS_PER_ROUND: usize = 64;
 
 /// Key of the queue metadata entry that records whether an `auto_delete` queue has had a consumer.
-/// If the entry is missing, a queue that has delivered a message is assumed to have had one.
+/// If the entry is missing, a queue that has delivered a message is assumed to have had one. It
+/// applies only to an old queue that stores no consumers yet.
 pub const CONSUMED_LABEL: &str = "kontiki.consumed";
 
 /// The time at which each queue is next checked for timed-out consumers and for being unused.
@@ -103,25 +99,20 @@ pub(crate) async fn run(queues: &Arc<Queues>) {
         }
         // Collect the needed catalog changes and make them after this loop, so that a slow catalog
         // does not delay checking the other queues.
-        let (mut expired, mut labelling) = (Vec::new(), Vec::new());
+        let mut expired = Vec::new();
         for queue in sweeps.take(queues.consumers.take_woken(), now) {
             let Some(known) = queues.consumers.tracker(queue).filter(|known| known.is_watched())
             else {
                 continue;
             };
             let Some(shard) = shards.get(&known.shard()) else { continue };
-            if let Some(unused) = sweep(queues, shard, queue, &known) {
-                expired.push(unused);
-            } else if labelling.len() < LABELS_PER_ROUND && lacks_label(queues, queue, &known) {
-                labelling.push(label(queues, queue));
-            }
+            expired.extend(sweep(queues, shard, queue, &known));
             let at = known.lock().next_sweep(now).min(now + SWEEP_MAX);
             // A check that is due again at once waits for something other than a timeout.
             sweeps.set(queue, if at > now { at } else { now + ROUND_INTERVAL });
         }
         let deleted = stream::iter(expired).map(|unused| delete(queues, unused));
         deleted.buffer_unordered(PROPOSALS_MAX).collect::<()>().await;
-        join_all(labelling).await;
         if now >= prune_at {
             queues.consumers.prune(|shard| shards.contains_key(&shard));
             if pruned.replace(version) != Some(version) {
@@ -172,37 +163,22 @@ fn scan_catalog(
 }
 
 /// Evicts a queue's timed-out consumers. Returns the queue if it is unused and must be deleted.
-pub(crate) fn sweep(
+fn sweep(
     queues: &Queues,
     shard: &Shard,
     queue: PartitionId,
-    known: &Arc<ConsumerTracker>,
+    known: &ConsumerTracker,
 ) -> Option<Unused> {
     let ((view, space), term, now) = (shard.view(), shard.role().term, Instant::now());
     let state = rows::queue(view.as_ref(), space, queue).ok()??;
-    let mut registry = known.lock_term(term);
-    registry.observe(now, &state);
-    // Treat an unreadable lease as live, so that a read error never deletes a queue.
-    let is_live = |offset, lease| {
-        rows::lease(view.as_ref(), space, queue, offset, shard.time_ms())
-            .map_or(true, |held| held == Some(lease))
-    };
-    let reason = if registry.stored.is_stored {
-        registry.sweep_stored(now, shard.time_ms())
-    } else {
-        let consumed = registry.needs_history()
-            && consumed_label(queues, queue)
-                .unwrap_or(!registry.had_unregistered && state.totals.acquired > 0);
-        registry.sweep(now, consumed, &is_live)
-    }?;
+    let (time_ms, label) = (shard.time_ms(), consumed_label(queues, queue));
+    let reason = known.lock_term(term).sweep(now, time_ms, &state, label)?;
     let is_spared =
         matches!(reason, DeleteReason::Unused) && state.spared.is_some_and(|it| it.keeps_queue);
     if is_spared || is_in_grace(shard, queue, reason).unwrap_or(true) {
-        registry.cancel_deletion();
         return None;
     }
-    let (tracker, revision) = (Arc::clone(known), state.consumers.revision);
-    Some(Unused { queue, reason, tracker, shard: shard.clone(), term, revision })
+    Some(Unused { queue, reason, shard: shard.clone(), term, revision: state.consumers.revision })
 }
 
 /// Whether a grace period, or the restore that will begin one, postpones a queue's deletion.
@@ -229,68 +205,18 @@ fn consumed_label(queues: &Queues, queue: PartitionId) -> Option<bool> {
     queues.queue_settings(queue)?.labels.get(CONSUMED_LABEL)?.parse().ok()
 }
 
-/// Whether the queue has a consumer but the catalog does not record that yet (in
-/// [`CONSUMED_LABEL`]).
-fn lacks_label(queues: &Queues, queue: PartitionId, known: &ConsumerTracker) -> bool {
-    let mut registry = known.lock();
-    if registry.stored.is_stored || registry.is_labelled || !registry.has_consumer() {
-        return false;
-    }
-    registry.is_labelled = consumed_label(queues, queue) != Some(false);
-    !registry.is_labelled
-}
-
-/// Records in the catalog that a queue has had a consumer. Uses the queue's id, because its name
-/// may now belong to a new queue.
-async fn label(queues: &Queues, queue: PartitionId) {
-    let found = queues.node.catalog.read(|catalog| {
-        let topic = catalog.topic(catalog.partition(queue)?.topic)?;
-        let mut settings = topic.queue.as_deref()?.clone();
-        settings.labels.insert(CONSUMED_LABEL.to_owned(), true.to_string());
-        let alter = AlterTopic {
-            topic: topic.topic,
-            set: Overrides::default(),
-            reset: Vec::new(),
-            settings_version: Some(topic.settings_version),
-            validate_only: false,
-            queue: Some(settings),
-        };
-        Some((topic.name.clone(), alter))
-    });
-    let Some((name, alter)) = found else { return };
-    if let Err(error) =
-        queues.topics.apply_alter(&name, alter, Instant::now() + CATALOG_TIMEOUT).await
-    {
-        tracing::debug!(queue = name, %error, "failed to label the queue as consumed; retrying");
-    }
-}
-
 /// A queue that this node found unused while it led `shard` in `term`.
-pub(crate) struct Unused {
+struct Unused {
     queue: PartitionId,
     reason: DeleteReason,
-    tracker: Arc<ConsumerTracker>,
     shard: Shard,
     term: u64,
     /// The revision of the queue's stored consumers.
     revision: u64,
 }
 
-/// Lets a queue accept consumers again if its deletion fails, or if the request that started the
-/// deletion is dropped.
-struct DeletionGuard(Option<Arc<ConsumerTracker>>);
-
-impl Drop for DeletionGuard {
-    fn drop(&mut self) {
-        if let Some(tracker) = &self.0 {
-            tracker.lock().cancel_deletion();
-        }
-    }
-}
-
-pub(crate) async fn delete(queues: &Arc<Queues>, unused: Unused) {
-    let Unused { queue, reason, tracker, shard, term, revision } = unused;
-    let mut guard = DeletionGuard(Some(tracker));
+async fn delete(queues: &Queues, unused: Unused) {
+    let Unused { queue, reason, shard, term, revision } = unused;
     // The queue's settings may have just changed.
     if queues.queue_settings(queue).is_some_and(|settings| !settings.is_transient()) {
         return;
@@ -302,16 +228,12 @@ pub(crate) async fn delete(queues: &Arc<Queues>, unused: Unused) {
         // requests that its successor has served.
         let reading = ReadContext { node: &queues.node, replica: &shard, deadline, started };
         reading.confirm_term(term).await?;
-        if !queues.node.supports(FeatureLevel::STORED_CONSUMERS) {
-            return Ok(());
-        }
         let close =
             ConsumerChange::Close { if_unused: true, if_empty: false, revision: Some(revision) };
         submit(&shard, queue, close, deadline).await.map(drop)
     };
     match decided.await {
-        Ok(()) if queues.delete_unused(queue, reason.text()).await => guard.0 = None,
-        Ok(()) => {}
+        Ok(()) => _ = queues.delete_unused(queue, reason.text()).await,
         Err(error) => tracing::debug!(%queue, %error, "did not delete an unused queue"),
     }
 }
@@ -336,8 +258,7 @@ mod tests {
             let known = consumers.get_or_create(PartitionId(queue), ShardId(1), 1);
             let mut registry = known.lock();
             known.apply_settings(&mut registry, &settings);
-            registry.register(start, &Arc::from("idle"), 0, true).unwrap();
-            registry.is_labelled = true;
+            registry.register(start, &Arc::from("idle")).unwrap();
         }
         for round in 0..40 {
             let now = start + ROUND_INTERVAL * round;

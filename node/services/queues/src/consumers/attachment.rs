@@ -60,6 +60,7 @@ pub(super) struct AttachmentState {
     /// Whether the leader may have granted leases that were not received, or detached the consumer.
     pub(super) is_in_doubt: bool,
     /// Whether a leader has known the consumer only in memory, so that not all its leases name it.
+    /// A leader of 0.3.0 does that while it postpones the adoption of an old queue with leases.
     pub(super) was_in_memory: bool,
 }
 

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use futures_util::stream::{self, StreamExt as _};
 use kontiki_raft::Shard;
 use kontiki_shards::{Code, Error, Kind, boxed};
-use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::queue::{Command, ConsumerChange, ConsumerOutcome, Detach, DetachCause, Reply};
 use kontiki_state::shard::{self, decode_outcome};
 use kontiki_storage::id::{PartitionId, ShardId, TopicId};
@@ -112,8 +111,7 @@ impl Queues {
     }
 
     /// Checks the conditions of a deletion, and in the same command closes the queue for consumers
-    /// and messages. The caller then deletes it. Does nothing for a topic, or below the feature
-    /// level [`STORED_CONSUMERS`](FeatureLevel::STORED_CONSUMERS).
+    /// and messages. The caller then deletes it. Does nothing for a topic.
     ///
     /// # Errors
     /// [`Code::QUEUE_EXCLUSIVE`] if the queue has consumers, [`Code::QUEUE_NOT_EMPTY`], or no
@@ -122,8 +120,7 @@ impl Queues {
     pub async fn close_if(&self, queue: TopicId, conditions: DeleteIf) -> Result<(), Error> {
         let found = destination(&self.node.catalog, queue).filter(|it| it.settings.is_some());
         let Some(location) = found.map(|found| found.location) else { return Ok(()) };
-        if conditions == DeleteIf::default() || !self.node.supports(FeatureLevel::STORED_CONSUMERS)
-        {
+        if conditions == DeleteIf::default() {
             return Ok(());
         }
         let DeleteIf { unused: if_unused, empty: if_empty } = conditions;

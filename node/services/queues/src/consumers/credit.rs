@@ -16,8 +16,6 @@ use crate::messages::records::records_of;
 const EXACT_CREDIT_MAX: u64 = 128;
 /// Deliveries are joined until they have this many bytes.
 const JOINED_BYTES: usize = 256 << 10;
-/// The wait of the first poll with reduced credit. It doubles while no message arrives.
-const REFRESH_MS: u32 = 50;
 
 /// The messages of a response, and their records.
 pub(crate) type Messages = (Vec<DeliveredMessage>, Vec<Record>);
@@ -29,8 +27,6 @@ pub(crate) struct CreditState {
     standing: Option<Standing>,
     /// Whether a standing receive has ended with leases that the consumer may not have seen.
     pub(super) has_unseen: bool,
-    largest_poll: u32,
-    empty_polls: u32,
 }
 
 /// The parameters of a standing receive that follow the queue's settings.
@@ -163,20 +159,6 @@ impl CreditState {
             self.cancel();
         }
         is_stalled
-    }
-
-    /// Returns the wait of a poll at a feature level without standing receives. It cannot report
-    /// credit that settlements add, so it is repeated soon if much of that is in use.
-    pub(crate) fn poll_wait_ms(&mut self, max: u32, wait_ms: u32) -> u32 {
-        self.largest_poll = self.largest_poll.max(max);
-        if max * 8 > self.largest_poll * 7 {
-            return wait_ms;
-        }
-        wait_ms.min(REFRESH_MS << self.empty_polls.min(16))
-    }
-
-    pub(crate) fn record_poll(&mut self, is_empty: bool) {
-        self.empty_polls = if is_empty { self.empty_polls.saturating_add(1) } else { 0 };
     }
 }
 

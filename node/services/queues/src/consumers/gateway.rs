@@ -8,7 +8,6 @@ use std::time::Duration;
 use kontiki_shards::boxed;
 use kontiki_shards::wire::{self, Consumer, ConsumerEvent, call};
 use kontiki_shards::{Code, Error, Kind, PartitionLocation, Tasks};
-use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::queue::{self, DetachCause, QueueSettings};
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::time::Instant;
@@ -62,7 +61,7 @@ impl Queues {
         format!("kontiki.consumer-{}", self.node.random_name())
     }
 
-    /// Returns how often a consumer that is not receiving must call [`heartbeat`](Self::heartbeat):
+    /// Returns how often a consumer that is not receiving must call [`attach`](Self::attach):
     /// a third of the queue's consumer timeout, at most 5 s.
     #[must_use]
     pub fn heartbeat_interval(self: &Arc<Self>, queue: &str) -> Duration {
@@ -77,22 +76,7 @@ impl Queues {
         self.node.router.command_time(self.node.shard_of(location.partition, location.shard))
     }
 
-    /// Like [`attach`](Self::attach), but does nothing if the leader would only count the consumer
-    /// in memory.
-    ///
-    /// # Errors
-    /// As [`attach`](Self::attach).
-    #[boxed]
-    pub async fn heartbeat(&self, consumer: &Arc<Attachment>) -> Result<(), Error> {
-        let (_, settings) = self.queue(&consumer.queue)?;
-        let is_needed = settings.single_active_consumer
-            || settings.is_transient()
-            || self.node.supports(FeatureLevel::STORED_CONSUMERS);
-        if is_needed { self.attach(consumer).await } else { Ok(()) }
-    }
-
-    /// Returns those of a consumer's `receipts` whose leases have ended; none below the feature
-    /// level [`LEASE_CHECKS`](FeatureLevel::LEASE_CHECKS).
+    /// Returns those of a consumer's `receipts` whose leases have ended.
     ///
     /// # Errors
     /// Unknown queue, invalid receipt, or no leader in time.
@@ -102,9 +86,6 @@ impl Queues {
         queue: &str,
         receipts: Vec<String>,
     ) -> Result<Vec<String>, Error> {
-        if !self.node.supports(FeatureLevel::LEASE_CHECKS) {
-            return Ok(Vec::new());
-        }
         let ((location, _), deadline) = (self.queue(queue)?, self.node.default_deadline());
         let leases =
             receipts.iter().map(|it| Receipt::decode(it).map(|it| (it.offset.0, it.lease)));
@@ -125,10 +106,6 @@ impl Queues {
         let Ok(_turn) = consumer.turn.try_lock() else { return Ok(()) };
         let (location, settings) = self.queue(&consumer.queue)?;
         check_id(&consumer.id, &settings)?;
-        if consumer.is_exclusive {
-            let feature = "an exclusive consumer";
-            self.node.validate_level(FeatureLevel::SQS_AMQP, feature, Code::INVALID_FIELD)?;
-        }
         let has_unseen = consumer.doubt_unseen();
         if self.assign_key(consumer, location)?.is_confirmed() {
             return Ok(());
@@ -202,7 +179,6 @@ impl Queues {
         let (sent_at, (attachment, is_in_doubt)) = (Instant::now(), {
             let mut state = consumer.state();
             state.epoch += u32::from(state.is_in_doubt && state.is_stored());
-            state.was_in_memory |= !self.node.supports(FeatureLevel::STORED_CONSUMERS);
             (self.to_wire(consumer, &state), state.is_in_doubt)
         });
         if is_in_doubt {
@@ -251,10 +227,8 @@ impl Queues {
         consumer.doubt_unseen();
         let mut state = self.assign_key(consumer, location)?;
         let is_new = !state.is_stored() && !state.was_in_memory;
-        if state.is_in_doubt || is_new && self.node.supports(FeatureLevel::STORED_CONSUMERS) {
+        if state.is_in_doubt || is_new {
             state = Box::pin(self.confirm(consumer, location)).await?;
-        } else if is_new {
-            consumer.state().was_in_memory = true;
         }
         let checked = async {
             let identity = Some((state.key, state.epoch, state.unseen_from));
@@ -286,8 +260,8 @@ impl Queues {
 
     /// Detaches a consumer, so that another can take over at once. Returns whether its unsettled
     /// messages were released too. Otherwise, and after an error, the caller must release them.
-    /// With `is_permanent`, a leader that has the consumer only in memory deletes an `auto_delete`
-    /// queue before it responds.
+    /// With `is_permanent`, a leader of 0.3.0 that has the consumer only in memory deletes an
+    /// `auto_delete` queue before it responds.
     ///
     /// # Errors
     /// Unknown queue, or no leader in time.
@@ -305,14 +279,14 @@ impl Queues {
         let auto_deletes =
             || self.queue_settings(location.partition).is_some_and(|it| it.auto_delete);
         if !state.is_stored() && auto_deletes() {
-            // The leader would delete the queue, although the client may reconnect to another node.
+            // Such a leader would delete the queue, although the client may reconnect elsewhere.
             self.node.check_serving()?;
         }
         let may_reconnect = departure.may_reconnect || self.node.check_serving().is_err();
         let release = departure.release;
         let wire = wire::Attachment { release, may_reconnect, ..self.to_wire(consumer, &state) };
-        let cancels = is_permanent && self.node.supports(FeatureLevel::SQS_AMQP);
-        let event = if cancels { ConsumerEvent::Cancelled } else { ConsumerEvent::Disconnected };
+        let event =
+            if is_permanent { ConsumerEvent::Cancelled } else { ConsumerEvent::Disconnected };
         let response = self.send_event(location, &consumer.id, event, Some(wire)).await;
         if state.is_stored() && response.as_ref().is_err_and(Error::is_retryable) {
             let retries = Arc::clone(self).retry_detach(Arc::clone(consumer), location, wire);
@@ -398,12 +372,11 @@ pub(crate) async fn send_heartbeats(queues: &Arc<Queues>) {
             }
         }
         pending.take_finished();
-        let is_supported = queues.node.supports(FeatureLevel::STORED_CONSUMERS);
         queues.attachments.follow_moves(&queues.node);
         queues.attachments.lock().retain(|shard, all| {
             all.retain(|_, consumer| consumer.strong_count() > 0);
             let consumers = all.values().filter_map(Weak::upgrade).collect();
-            let heartbeat = send_heartbeat(Arc::clone(queues), *shard, consumers, is_supported);
+            let heartbeat = send_heartbeat(Arc::clone(queues), *shard, consumers);
             pending.spawn("heartbeat", Box::pin(heartbeat));
             !all.is_empty()
         });
@@ -422,20 +395,12 @@ fn return_stalled(queues: &Arc<Queues>) {
 }
 
 /// Sends one heartbeat, and resolves any difference between the leader's consumers and this node's.
-async fn send_heartbeat(
-    queues: Arc<Queues>,
-    shard: ShardId,
-    consumers: Vec<Arc<Attachment>>,
-    is_supported: bool,
-) {
+async fn send_heartbeat(queues: Arc<Queues>, shard: ShardId, consumers: Vec<Arc<Attachment>>) {
     let stored = consumers.into_iter().filter_map(|consumer| {
         let state = *consumer.state();
         state.is_stored().then(|| (state.key, Arc::downgrade(&consumer)))
     });
     let (stored, sent_at): (Vec<_>, _) = (stored.collect(), Instant::now());
-    if stored.is_empty() && !is_supported {
-        return;
-    }
     let digest = stored.iter().fold(0, |digest, (key, _)| digest ^ key);
     let request = call::GatewayHeartbeat(queues.attachments.gateway, digest);
     let response = queues.node.read_shard(shard, request, sent_at + CONFIRMED_FOR).await;

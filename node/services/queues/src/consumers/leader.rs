@@ -8,7 +8,6 @@ use kontiki_shards::leader_read::{ReadContext, deleted_error};
 use kontiki_shards::wire::{Attachment, Consumer, ConsumerEvent, Receive, Response};
 use kontiki_shards::{Backoff, Code, Error, Kind};
 use kontiki_state::Rejection;
-use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::queue::{
     ConsumerChange, ConsumerRow, ConsumerSummary, Detach, DetachCause, QueueSettings, read as rows,
 };
@@ -17,7 +16,6 @@ use tokio::time::{Instant, timeout};
 
 use super::change::submit;
 use super::errors::detached_error;
-use crate::administration::cleanup;
 use crate::consumers::{
     CONSUMERS_MAX, ConsumerStats, ConsumerTracker, DeleteReason, exclusive_consumer_error,
     in_use_error,
@@ -49,8 +47,8 @@ struct LedQueue<'a> {
 }
 
 impl<'a> LedQueue<'a> {
-    /// Reads a queue. If it is from an earlier feature level and `adopts` is set, first stores the
-    /// consumers that this leader has in memory.
+    /// Reads a queue. With `adopts`, an old queue that stores no consumers begins to store them.
+    /// Set it only for an attach, because [`crate::CONSUMED_LABEL`] no longer applies afterwards.
     async fn open(
         queues: &Queues,
         reading: &'a ReadContext<'a>,
@@ -66,17 +64,14 @@ impl<'a> LedQueue<'a> {
         };
         let (term, now) = (reading.replica.role().term, Instant::now());
         let tracker = queues.consumers.get_or_create(id, reading.replica.id(), term);
-        let may_store = adopts && queues.node.supports(FeatureLevel::STORED_CONSUMERS);
-        let adoption = {
+        {
             let mut registry = tracker.lock_term(term);
             tracker.apply_settings(&mut registry, &settings);
             registry.observe(now, &state);
-            may_store.then(|| registry.adoption(now, polling_key)).flatten()
-        };
-        let mut queue = Self { reading, id, term, settings, summary: state.consumers, tracker };
-        if let Some(adoption) = adoption {
-            queue.submit(adoption).await?;
-            queue.summary.is_stored = true;
+        }
+        let queue = Self { reading, id, term, settings, summary: state.consumers, tracker };
+        if adopts && !queue.summary.is_stored {
+            queue.submit(ConsumerChange::Adopt { consumers: Vec::new(), active: None }).await?;
         }
         Ok(queue)
     }
@@ -125,7 +120,7 @@ pub(crate) async fn identify(
     if id.is_empty() && !has_setting(QueueSettings::is_transient) {
         return plain();
     }
-    let (key, epoch, unseen_from) = receive.attachment.unwrap_or_else(|| (polling_key(id), 0, 0));
+    let (key, epoch, _) = receive.attachment.unwrap_or_else(|| (polling_key(id), 0, 0));
     let find = || {
         queues.index.with(shard, |all| {
             let (row, revision) = all.find((queue, key), epoch)?;
@@ -133,24 +128,16 @@ pub(crate) async fn identify(
             Some((revision, is_current))
         })
     };
-    let identity = |found: Option<(u64, bool)>| Identity {
-        key,
-        epoch,
-        unseen_from,
-        revision: found.map(|it| it.0),
-    };
+    let identity =
+        |found: Option<(u64, bool)>| Identity { key, epoch, revision: found.map(|it| it.0) };
     let found = find();
     // Only the choice of the single active consumer uses the stored priority.
     if found
         .is_some_and(|(_, is_current)| is_current || !has_setting(|it| it.single_active_consumer))
-        || !queues.node.supports(FeatureLevel::STORED_CONSUMERS)
     {
         return Ok(identity(found));
     }
     let queue = Box::pin(LedQueue::open(queues, reading, queue, true)).await?;
-    if !queue.summary.is_stored {
-        return Ok(identity(None));
-    }
     if receive.attachment.is_none() {
         if queue.is_full() && found.is_none() {
             return if queue.is_watched() { Err(full_error()) } else { plain() };
@@ -164,30 +151,21 @@ pub(crate) async fn identify(
 
 /// Serves an event of a connected consumer, or the declaration of a queue.
 pub(crate) async fn serve_event(
-    queues: &Arc<Queues>,
+    queues: &Queues,
     reading: &ReadContext<'_>,
     request: Consumer,
 ) -> Result<Response, Error> {
     let Consumer { queue, consumer: id, event, attachment } = request;
-    let adopts = matches!(event, ConsumerEvent::Alive | ConsumerEvent::Sole);
-    let queue = LedQueue::open(queues, reading, PartitionId(queue), adopts).await?;
-    if event == ConsumerEvent::Declared && queue.summary.is_closed {
-        // Complete the deletion, so that the client's declaration creates a new queue.
-        Box::pin(queues.delete_unused(queue.id, "no longer used")).await;
-        return Err(deleted_error());
-    }
-    let released = match (event, attachment.filter(|_| queue.summary.is_stored)) {
-        (ConsumerEvent::Alive | ConsumerEvent::Sole, Some(attachment)) => {
-            attach(queues, &queue, id, event == ConsumerEvent::Sole, attachment)
-                .await
-                .map(|()| 0)?
-        }
-        (ConsumerEvent::Disconnected | ConsumerEvent::Cancelled, Some(attachment)) => {
-            detach(queues, &queue, &id, attachment).await?
-        }
-        (ConsumerEvent::Declared, _) | (_, None) => {
-            return record_in_memory(queues, queue, &id, event).await.map(|()| Response::Recorded);
-        }
+    let attaches = matches!(event, ConsumerEvent::Alive | ConsumerEvent::Sole);
+    let queue = LedQueue::open(queues, reading, PartitionId(queue), attaches).await?;
+    let Some(attachment) = attachment else {
+        return declare(queues, &queue).await.map(|()| Response::Recorded);
+    };
+    let released = if attaches {
+        attach(queues, &queue, id, event == ConsumerEvent::Sole, attachment).await?;
+        0
+    } else {
+        detach(queues, &queue, &id, attachment).await?
     };
     Ok(Response::ConsumerStored { released })
 }
@@ -216,6 +194,7 @@ async fn attach(
         // Receives without an id have no row.
         return Err(in_use_error());
     } else {
+        // A leader of 0.3.0 adopts the consumers in its memory as polling consumers.
         let (replaces, gateway) =
             (attachment.was_in_memory.then(|| polling_key(&id)), Some(gateway));
         let row = ConsumerRow { id, priority, is_exclusive, gateway, ..ConsumerRow::default() };
@@ -256,37 +235,18 @@ async fn detach(
     Ok(released)
 }
 
-/// Records a declaration, or an event of a consumer whose queue stores no consumers yet.
-async fn record_in_memory(
-    queues: &Arc<Queues>,
-    queue: LedQueue<'_>,
-    id: &str,
-    event: ConsumerEvent,
-) -> Result<(), Error> {
-    let LedQueue { reading, id: queue, term, settings, tracker, .. } = queue;
-    let leaves = matches!(event, ConsumerEvent::Disconnected | ConsumerEvent::Cancelled);
-    {
-        let (mut registry, now) = (tracker.lock_term(term), Instant::now());
-        if leaves || !registry.has_consumer() {
-            tracker.wake();
-        }
-        match event {
-            ConsumerEvent::Alive => registry.register(now, &Arc::from(id), 0, false)?,
-            ConsumerEvent::Sole => registry.register_sole(now, &Arc::from(id))?,
-            ConsumerEvent::Disconnected | ConsumerEvent::Cancelled => registry.detach(now, id),
-            ConsumerEvent::Declared => registry.record_declare(now),
-        }
+/// Restarts the expiry timer of a queue that a client has declared.
+async fn declare(queues: &Queues, queue: &LedQueue<'_>) -> Result<(), Error> {
+    if queue.summary.is_closed {
+        // Complete the deletion, so that the client's declaration creates a new queue.
+        Box::pin(queues.delete_unused(queue.id, "no longer used")).await;
+        return Err(deleted_error());
     }
-    if leaves {
-        // A standby consumer may now take over.
-        queues.node.hub.changed(queue);
+    let mut registry = queue.tracker.lock_term(queue.term);
+    if !registry.has_consumer() {
+        queue.tracker.wake();
     }
-    if event == ConsumerEvent::Cancelled
-        && settings.auto_delete
-        && let Some(unused) = cleanup::sweep(queues, reading.replica, queue, &tracker)
-    {
-        Box::pin(cleanup::delete(queues, unused)).await;
-    }
+    registry.record_declare(Instant::now());
     Ok(())
 }
 
@@ -313,22 +273,19 @@ pub(crate) async fn serve_heartbeat(
 pub(crate) fn stats(queues: &Queues, leader: &Shard, queue: PartitionId) -> ConsumerStats {
     let known = queues.consumers.tracker_on(leader.id(), queue).map(|tracker| {
         let registry = tracker.lock_term(leader.role().term);
-        (registry.stats(Instant::now()), registry.contains(""))
+        (registry.breaker_state(Instant::now()), registry.contains(""))
     });
-    let (mut stats, has_anonymous) = known.unwrap_or_default();
+    let (breaker, has_anonymous) = known.unwrap_or_default();
     let (view, space) = leader.view();
     let state = rows::queue(view.as_ref(), space, queue).ok().flatten();
-    let Some(summary) = state.map(|it| it.consumers).filter(|it| it.is_stored) else {
-        return stats;
-    };
+    let summary = state.map(|it| it.consumers).unwrap_or_default();
     let is_owned = summary.count > 0 && queues.queue_settings(queue).is_some_and(|it| it.exclusive);
     let active =
         summary.active.and_then(|key| rows::consumer(view.as_ref(), space, queue, key).ok()?);
     queues.index.with(leader.id(), |all| {
         let is_uncounted = has_anonymous && all.find((queue, polling_key("")), 0).is_none();
-        stats.consumers = summary.count + u32::from(is_uncounted);
+        let consumers = summary.count + u32::from(is_uncounted);
         let active = active.as_ref().or(all.any(queue).filter(|_| is_owned));
-        stats.active = active.map(|row| row.id.as_str().into());
-    });
-    stats
+        ConsumerStats { consumers, active: active.map(|row| row.id.as_str().into()), breaker }
+    })
 }

@@ -49,8 +49,7 @@ impl ConsumerTracker {
 
     /// Locks the consumer state, even if it is from an earlier Raft term.
     pub fn lock(&self) -> MutexGuard<'_, ConsumerRegistry> {
-        // The dispatcher may read leases from the disk under this lock.
-        kontiki_storage::blocking::lock(&self.registry).expect("nothing panics under this lock")
+        self.registry.lock().expect("nothing panics under this lock")
     }
 
     /// Applies the queue's current settings. If the rules for consumers changed, requests a check
@@ -161,7 +160,7 @@ impl Consumers {
                 return true;
             }
             let Ok(mut registry) = one.registry.try_lock() else { return true };
-            registry.evict(now, &|_, _| false);
+            registry.evict(now);
             last_used || !registry.is_disposable()
         });
     }

@@ -105,9 +105,8 @@ impl Dispatcher {
     }
 
     /// Records the arrival of a receive in the registry of consumers.
-    fn register(&self, params: &ReceiveParams, is_exclusive: bool) -> Result<(), Error> {
+    fn register(&self, params: &ReceiveParams) -> Result<(), Error> {
         let (mut registry, now) = (self.consumers.lock_term(self.term), Instant::now());
-        registry.stored.is_stored |= params.identity.revision.is_some();
         if !params.is_registered {
             registry.record_unregistered(now);
             return Ok(());
@@ -115,18 +114,13 @@ impl Dispatcher {
         if !registry.has_consumer() {
             self.consumers.wake();
         }
-        if is_exclusive {
-            registry.register_sole(now, &params.consumer)?;
-        }
-        registry.register(now, &params.consumer, params.priority, true)?;
-        registry.record_progress(&params.consumer, params.identity.unseen_from);
-        Ok(())
+        registry.register(now, &params.consumer)
     }
 
-    fn unregister(&self, params: &ReceiveParams, grants: &[Grant]) {
+    fn unregister(&self, params: &ReceiveParams) {
         if params.is_registered {
             let mut registry = self.consumers.lock_term(self.term);
-            registry.complete_receive(Instant::now(), &params.consumer, grants);
+            registry.complete_receive(Instant::now(), &params.consumer);
         }
     }
 }
@@ -146,12 +140,11 @@ impl Queues {
         replica: &Shard,
         queue: PartitionId,
         params: ReceiveParams,
-        is_exclusive: bool,
         until: Instant,
     ) -> Result<PendingReceive, Error> {
         loop {
             let dispatcher = self.dispatcher(replica, queue)?;
-            dispatcher.register(&params, is_exclusive)?;
+            dispatcher.register(&params)?;
             // The task ends under this lock, so that it leaves no receive behind.
             let all = self.dispatchers.lock();
             let is_running = all.get(&queue).is_some_and(|it| Arc::ptr_eq(it, &dispatcher));
@@ -167,11 +160,10 @@ impl Queues {
                 dispatcher.wake.notify_one();
                 let (node, until) =
                     (Arc::clone(&self.node), (!params.wanted.polls).then_some(until));
-                let (refills, taken) = (0, Vec::new());
-                return Ok(PendingReceive { node, dispatcher, id, params, until, refills, taken });
+                return Ok(PendingReceive { node, dispatcher, id, params, until, refills: 0 });
             }
             drop(state);
-            dispatcher.unregister(&params, &[]);
+            dispatcher.unregister(&params);
             if is_running {
                 let retry_ms = self.node.options.fetch.retry_after_ms;
                 return Err(Error::throttled("pending receives per queue", RECEIVES_MAX, retry_ms));
@@ -217,8 +209,6 @@ pub(crate) struct PendingReceive {
     /// `None` once it has timed out.
     until: Option<Instant>,
     refills: u64,
-    /// The leases that were taken, if the registry needs them.
-    taken: Vec<Grant>,
 }
 
 impl PendingReceive {
@@ -238,9 +228,6 @@ impl PendingReceive {
             Some(result) => result?,
             None => leases.await?,
         };
-        if self.params.identity.revision.is_none() {
-            self.taken = grants.clone().unwrap_or_default();
-        }
         Ok(grants.map(|grants| self.guard(grants)))
     }
 
@@ -268,7 +255,7 @@ impl PendingReceive {
 
 impl Drop for PendingReceive {
     fn drop(&mut self) {
-        self.dispatcher.unregister(&self.params, &self.taken);
+        self.dispatcher.unregister(&self.params);
         let grants = self.dispatcher.lock().scheduler.remove(self.id, Instant::now());
         self.dispatcher.wake.notify_one();
         drop(self.guard(grants));

@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use kontiki_shards::wire::DeliveredMessage;
 use kontiki_shards::{Error, Node};
-use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::queue::{Action, Command, Grant, Settlement};
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::runtime::Handle;
@@ -102,8 +101,7 @@ impl Drop for LeaseGuard {
         if self.grants.is_empty() || Handle::try_current().is_err() {
             return;
         }
-        let abandons = !self.is_retry && self.node.supports(FeatureLevel::REACQUIRED_LEASES);
-        let command = self.settle_all(if abandons { Action::Abandon } else { Action::Return });
+        let command = self.settle_all(if self.is_retry { Action::Return } else { Action::Abandon });
         let deadline = self.node.default_deadline();
         let proposal = self.node.call_queue(self.shard, command, Vec::new(), deadline);
         kontiki_shards::spawn_for_request(async move {

@@ -10,7 +10,6 @@ use kontiki_shards::options::bounds;
 use kontiki_shards::wire::PeerRequest as _;
 use kontiki_shards::wire::{self, DeliveredMessage, call};
 use kontiki_shards::{Error, PartitionLocation};
-use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::queue::{Grant, QueueSettings};
 use kontiki_storage::id::Offset;
 use tokio::time::Instant;
@@ -83,8 +82,7 @@ pub struct Receive {
     /// The client, as the history of a tracked queue's messages shows it.
     pub recipient: Recipient,
     /// Whether the rules of SQS apply: a FIFO queue is served group by group, and a message without
-    /// attempts left is dead-lettered only by the next receive. Ignored below the feature level
-    /// [`SQS_RECEIVES`](FeatureLevel::SQS_RECEIVES).
+    /// attempts left is dead-lettered only by the next receive.
     pub is_sqs: bool,
     /// Whether the caller renews the leases for its client, and releases them as failed if that
     /// client disconnects. An expiry or another release then uses up no attempt.
@@ -158,11 +156,7 @@ impl Queues {
         check_id(&receive.consumer, &settings)?;
         let delivers_once = receive.is_standing && !receive.may_be_buffered(&settings);
         let Receive { queue, max, lease_ms, wait_ms, consumer, priority, .. } = receive;
-        if max == 0 && !self.node.supports(FeatureLevel::PIPELINED_LEASES) {
-            return Ok(Vec::new());
-        }
         let recipient = (settings.track_ms > 0).then(|| receive.recipient.describe(&consumer));
-        let is_sqs = receive.is_sqs && self.node.supports(FeatureLevel::SQS_RECEIVES);
         let origin_id = webhook::is_link(&consumer).then(|| self.origin_id()).transpose()?;
         let request = wire::Receive {
             queue: location.partition.0,
@@ -171,7 +165,7 @@ impl Queues {
             wait_ms,
             consumer: (!consumer.is_empty()).then_some(consumer),
             priority: (priority != 0).then_some(priority),
-            attempt: self.attempt(&receive.attempt_id)?,
+            attempt: attempt(&receive.attempt_id)?,
             unregistered: receive.unregistered.then_some(true),
             evenly: receive.evenly.then_some(true),
             fail_at_limit: receive.fail_at_limit.then_some(true),
@@ -181,7 +175,7 @@ impl Queues {
             recipient,
             credit: receive.credit,
             read_ahead: (receive.read_ahead > 0).then_some(receive.read_ahead),
-            is_sqs: is_sqs.then_some(true),
+            is_sqs: receive.is_sqs.then_some(true),
             is_renewed: receive.is_renewed.then_some(true),
             delivers_once: delivers_once.then_some(true),
             deliveries: None,
@@ -212,7 +206,7 @@ impl Queues {
         Ok(all.map(|(it, record)| received_message(&ids, it, record, suffix.as_deref())).collect())
     }
 
-    /// Receives for a consumer with standing credit. It polls at an older feature level.
+    /// Receives for a consumer with standing credit.
     async fn receive_standing(
         &self,
         consumer: &Arc<Attachment>,
@@ -227,11 +221,8 @@ impl Queues {
         let lease = |attachment, is_stored: bool| async move {
             let request = wire::Receive { attachment, ..request };
             // Only a stored consumer can have the leases returned that it has not seen.
-            if !is_stored || !self.node.supports(FeatureLevel::STANDING_CREDIT) {
-                let wait_ms = consumer.credit().poll_wait_ms(max, request.wait_ms);
-                let leased = self.lease(location, wire::Receive { wait_ms, ..request }).await?;
-                consumer.credit().record_poll(leased.delivered.is_empty());
-                return Ok(leased);
+            if !is_stored {
+                return self.lease(location, request).await;
             }
             let deadline = deadline_of(&request);
             let open = || self.node.open_receive(location, request, deadline);
@@ -261,24 +252,16 @@ impl Queues {
         let guard = LeaseGuard::new(&self.node, location.shard, location.partition, grants);
         Leased { delivered, records, guard }
     }
+}
 
-    /// Validates and hashes the id that a client sends to make a receive retryable, like SQS's
-    /// `ReceiveRequestAttemptId`.
-    fn attempt(&self, id: &str) -> Result<Option<u64>, Error> {
-        if id.is_empty() {
-            return Ok(None);
-        }
-        if id.len() > ID_BYTES_MAX {
-            let expected = format!("at most {ID_BYTES_MAX} bytes");
-            return Err(Error::invalid("attempt_id", format!("{} bytes", id.len()), &expected));
-        }
-        self.node.validate_level(
-            FeatureLevel::SQS_AMQP,
-            "attempt_id",
-            kontiki_shards::Code::INVALID_FIELD,
-        )?;
-        Ok(Some(group_hash(id)))
+/// Validates and hashes the id that a client sends to make a receive retryable, like SQS's
+/// `ReceiveRequestAttemptId`.
+fn attempt(id: &str) -> Result<Option<u64>, Error> {
+    if id.len() > ID_BYTES_MAX {
+        let expected = format!("at most {ID_BYTES_MAX} bytes");
+        return Err(Error::invalid("attempt_id", format!("{} bytes", id.len()), &expected));
     }
+    Ok((!id.is_empty()).then(|| group_hash(id)))
 }
 
 fn deadline_of(request: &wire::Receive) -> Instant {

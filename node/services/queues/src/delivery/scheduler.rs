@@ -48,8 +48,6 @@ pub(crate) struct Observation {
     pub(crate) plan: DeliveryPlan,
     pub(crate) is_fifo: bool,
     pub(crate) is_single_active: bool,
-    /// Whether leases name their consumers.
-    pub(crate) is_stored: bool,
     /// Whether the queue's limits exclude the messages that consumers have credit for.
     pub(crate) tracks_demand: bool,
     /// The most messages that may wait to be sent to one receive.
@@ -254,12 +252,6 @@ impl Scheduler {
     pub(crate) fn first(&self) -> Option<&ReceiveParams> {
         let mut all = self.order.iter().map(|rank| &self.receivers[&rank.id]);
         all.find(|it| it.phase == Phase::Pending).map(|it| &it.params)
-    }
-
-    /// Whether the callers of all receives know all of their leases.
-    pub(crate) fn are_leases_known(&self) -> bool {
-        let is_ending = |it: &Receiver| matches!(it.phase, Phase::Ended(_));
-        self.in_flight.is_empty() && !self.receivers.values().any(is_ending)
     }
 
     pub(crate) fn len(&self) -> usize {

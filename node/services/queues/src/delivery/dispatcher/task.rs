@@ -192,37 +192,21 @@ impl Task {
     /// Ends the receives of consumers that have left, and decides which others may be served.
     fn plan(&self, Snapshot { settings, state: queue, .. }: &Snapshot) -> DeliveryPlan {
         let Dispatcher { replica, queue: id, consumers, term, .. } = &*self.dispatcher;
-        if queue.consumers.is_stored {
-            self.fail_detached(queue.consumers.revision);
-        }
+        self.fail_detached(queue.consumers.revision);
         let (mut registry, now) = (consumers.lock_term(*term), Instant::now());
         registry.observe(now, queue);
         consumers.apply_settings(&mut registry, settings);
-        let first = {
+        {
             let scheduler = &mut self.dispatcher.lock().scheduler;
             let left: BTreeSet<Arc<str>> = registry.take_detached().into_iter().collect();
             if !left.is_empty() {
                 scheduler.dismiss(|consumer| left.contains(consumer));
             }
             scheduler.prune_absent(now, |consumer| registry.contains(consumer));
-            if settings.exclusive && !queue.consumers.is_stored {
-                // They may have arrived before this setting was known.
-                scheduler.fail_if(|it| registry.claim_ownership(&it.consumer).err());
-            }
-            // No consumer may take over while the registry lacks some leases of the active one.
-            let selects = settings.single_active_consumer && !queue.consumers.is_stored;
-            let first = (selects && scheduler.are_leases_known()).then(|| scheduler.first());
-            first.flatten().map(|it| (Arc::clone(&it.consumer), it.priority))
-        };
+        }
+        let mut plan = registry.plan(now, &queue.totals);
+        drop(registry);
         let (view, space) = replica.view();
-        // If a lease cannot be read, assume that it is still held, so that a storage error does not
-        // evict its consumer.
-        let is_live = |offset, lease| {
-            rows::lease(view.as_ref(), space, *id, offset, replica.time_ms())
-                .map_or(true, |held| held == Some(lease))
-        };
-        let first = first.as_ref().map(|(consumer, priority)| (consumer, *priority));
-        let mut plan = registry.plan(now, &queue.totals, first, &is_live);
         // This only avoids useless commands: `apply` decides which consumer is active.
         if let Some(key) = queue.consumers.active.filter(|_| settings.single_active_consumer)
             && let Ok(Some(active)) = rows::consumer(view.as_ref(), space, *id, key)
@@ -294,8 +278,8 @@ impl Task {
         let response_bytes = self.queues.node.options.queues.receive_bytes_max as u64;
         let fitting = 2 * response_bytes / (bytes / state.unsettled.max(1)).max(1);
         let reserve = match consumers.count {
-            count @ 1.. if consumers.is_stored => RESERVE_PER_CONSUMER * u64::from(count),
-            _ => RESERVE_MAX,
+            count @ 1.. => RESERVE_PER_CONSUMER * u64::from(count),
+            0 => RESERVE_MAX,
         };
         let leases = (u64::from(settings.in_flight_max) / 2).saturating_sub(counts.leased);
         self.version += u64::from(self.state.as_ref() != Some(&state));
@@ -307,7 +291,6 @@ impl Task {
             plan,
             is_fifo: settings.fifo,
             is_single_active: settings.single_active_consumer,
-            is_stored: consumers.is_stored,
             tracks_demand: settings.exempts_demand(),
             unsent_max: u32::try_from(fitting).unwrap_or(u32::MAX).max(1),
             read_ahead: settings.allows_read_ahead().then_some((reserve.min(RESERVE_MAX), leases)),

@@ -7,7 +7,7 @@ use kontiki_state::queue::{Acquire, ConsumerWakeup, Grant};
 use tokio::time::Instant;
 
 use super::Scheduler;
-use super::deal::{Bounds, RECEIVES_MAX, Share, deal, interleave, may_interleave};
+use super::deal::{Bounds, RECEIVES_MAX, Share, deal, may_interleave};
 use super::receiver::{Phase, ReceiveKind, Receiver};
 use crate::limits::MESSAGES_MAX;
 
@@ -57,7 +57,6 @@ pub(super) struct InFlightCommand {
     /// The available messages that it is expected to take. Those that share its entry never count
     /// as available.
     claimed: u64,
-    needs_interleaving: bool,
     version: u64,
     cursor: u64,
 }
@@ -129,7 +128,7 @@ impl Scheduler {
         let is_serial = self.has_priorities()
             || queue.tracks_demand
             || queue.plan.at_most.is_some()
-            || queue.is_single_active && (queue.plan.only.is_none() || !queue.is_stored);
+            || queue.is_single_active && queue.plan.only.is_none();
         let requests: usize = self.in_flight.iter().map(|command| command.requests.len()).sum();
         let is_futile = self.was_short && self.leasable() > 0;
         self.is_leasing() && (is_serial || is_futile || requests >= REQUESTS_MAX)
@@ -218,7 +217,6 @@ impl Scheduler {
             expected,
             is_appended,
             claimed: if is_appended { expected.min(leasable) } else { expected },
-            needs_interleaving: interleaves && !queue.is_stored,
             version: queue.version,
             cursor: queue.cursor,
         };
@@ -238,11 +236,8 @@ impl Scheduler {
             && share.count < LEASES_MAX.into();
         let max = if is_greedy { share.count.max(share.room) } else { share.count };
         let max = u32::try_from(max).expect("a share is at most one response");
-        let mut acquire = Acquire { max, ..params.wanted };
-        if self.queue.is_stored {
-            let (consumer, epoch) = (params.identity.key, params.identity.epoch);
-            acquire = Acquire { consumer, epoch, interleaves, ..acquire };
-        }
+        let (consumer, epoch) = (params.identity.key, params.identity.epoch);
+        let acquire = Acquire { max, consumer, epoch, interleaves, ..params.wanted };
         (Request { id: *id, max, expected: share.count, turns: (*turn, 0) }, acquire)
     }
 
@@ -276,9 +271,6 @@ impl Scheduler {
             }
         };
         granted.resize(command.requests.len(), Vec::new());
-        if command.needs_interleaving {
-            interleave(&mut granted);
-        }
         let leased: usize = granted.iter().map(Vec::len).sum();
         if (leased as u64) < command.expected {
             self.announced = 0;

@@ -1,6 +1,5 @@
 //! Divides messages among receives: by priority, and in turns within a priority.
 
-use kontiki_state::queue::{Acquire, Grant};
 use tokio::time::Instant;
 
 use super::receiver::{ReceiveKind, Receiver};
@@ -107,22 +106,4 @@ pub(super) fn may_interleave(shares: &[Share<'_>]) -> bool {
             && receiver.params.wanted.attempt.is_none()
             && terms(receiver) == terms(first.receiver)
     })
-}
-
-/// Reassigns the consecutive runs that a command leased to its receives one message at a time. Each
-/// keeps its number of messages. If leases name their consumers, `apply` does this instead.
-pub(super) fn interleave(granted: &mut [Vec<Grant>]) {
-    let counts: Vec<usize> = granted.iter().map(Vec::len).collect();
-    let rounds = counts.iter().copied().max().unwrap_or(0);
-    let is_small = counts.iter().sum::<usize>() as u64 <= Acquire::INTERLEAVED_MAX;
-    if rounds < 2 || !is_small {
-        return;
-    }
-    let all: Vec<Grant> = granted.iter_mut().flat_map(std::mem::take).collect();
-    let mut all = all.into_iter();
-    for round in 0..rounds {
-        for (grants, _) in granted.iter_mut().zip(&counts).filter(|(_, count)| round < **count) {
-            grants.extend(all.next());
-        }
-    }
 }

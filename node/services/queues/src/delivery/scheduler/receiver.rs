@@ -33,8 +33,6 @@ pub(crate) struct Identity {
     /// 0 if the receive needs no stored consumer.
     pub(crate) key: u64,
     pub(crate) epoch: u32,
-    /// One more than the number of the consumer's last lease; 0 if unknown.
-    pub(crate) unseen_from: u64,
     /// The revision of the queue's consumers in which the consumer was found attached.
     pub(crate) revision: Option<u64>,
 }
