@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use kontiki_shards::wire::{QueueCounts, call};
 use kontiki_shards::{Code, Error, Kind, PartitionLocation, boxed};
-use kontiki_state::catalog::{AlterTopic, Catalog, FeatureLevel, Topic, host};
+use kontiki_state::catalog::{AlterTopic, Catalog, Topic, host};
 use kontiki_state::queue::{Command, QueueSettings, Reply};
 use kontiki_state::rejection::{Rejection, StoreOperation};
 use kontiki_storage::id::{Offset, PartitionId, ShardId, TopicId};
@@ -211,12 +211,9 @@ impl Queues {
         }
         // A queue that was adopted at an earlier level has nothing to spare at its next change.
         changed.is_adopted = adoption::own_settings(&changed).is_some()
-            && (queue.is_adopted
-                || adoption::own_settings(&queue).is_none()
-                    && self.node.supports(FeatureLevel::SPARED_MESSAGES));
+            && (queue.is_adopted || adoption::own_settings(&queue).is_none());
         permit(&queue, &changed)?;
         check(name, &changed)?;
-        changed.check_level(self.node.feature_level())?;
         if changed.backoff != queue.backoff {
             settings::check_growth(&changed, &set)?;
             changed.backoff.check_floor(self.node.feature_level())?;
@@ -253,7 +250,7 @@ impl Queues {
         let [sent, delivered, acknowledged, leases_ended, dropped, moved, purged, duplicates] =
             counts.totals;
         let [failed, processing_ms, timed] = counts.processing.unwrap_or_default();
-        let (trend, message_bytes) = (Trend::of(&counts), self.message_bytes(&counts));
+        let (trend, message_bytes) = (Trend::of(&counts), MessageBytes::of(&counts));
         let known = counts.consumers;
         let number = known.as_ref().map_or(0, |known| known.breaker);
         let mut breaker = BreakerState::from_number(number);
@@ -269,10 +266,7 @@ impl Queues {
             trend,
             message_bytes,
             counted_messages: counts.limit_usage.map(|[messages, _]| messages),
-            // Earlier feature levels limit the stored batches.
-            counted_bytes: counts
-                .limit_usage
-                .map(|[_, bytes]| message_bytes.map_or(counts.bytes, |_| bytes)),
+            counted_bytes: counts.limit_usage.map(|[_, bytes]| bytes),
             queue_id: topic.topic.0,
             settings: settings::show_all(&topic.settings(), &queue),
             settings_version: topic.settings_version,
@@ -364,8 +358,7 @@ impl Queues {
                 tokio::time::sleep(READ_AHEAD_WAIT + started.elapsed()).await;
             }
         }
-        let mut has_more =
-            counts.moving > 0 && self.node.supports(FeatureLevel::PURGE_DEAD_LETTERS);
+        let mut has_more = counts.moving > 0;
         while has_more {
             let request = call::PurgeRefused(location.partition.0, before.0);
             let result = self.node.read_partition(location, request, self.node.default_deadline());

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::stream::{StreamExt as _, iter};
 use kontiki_shards::wire::{QueueCounts, call};
 use kontiki_shards::{Error, NameFilter, boxed};
-use kontiki_state::catalog::{FeatureLevel, PartitionPlacement, Topic};
+use kontiki_state::catalog::{PartitionPlacement, Topic};
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::time::Instant;
 
@@ -56,6 +56,12 @@ pub struct MessageBytes {
     pub total: u64,
     /// Leased messages.
     pub leased: u64,
+}
+
+impl MessageBytes {
+    pub(crate) fn of(counts: &QueueCounts) -> Option<Self> {
+        counts.message_bytes.map(|[total, leased]| Self { total, leased })
+    }
 }
 
 /// The message and consumer counts of a queue.
@@ -117,16 +123,10 @@ impl Queues {
         for (queue, placement) in queues.iter_mut().zip(placements) {
             let counts = placement.and_then(|placement| known.remove(&placement.partition));
             queue.trend = counts.as_ref().map(Trend::of);
-            queue.message_bytes = counts.as_ref().and_then(|it| self.message_bytes(it));
+            queue.message_bytes = counts.as_ref().and_then(MessageBytes::of);
             queue.counts = counts.map(to_counts);
         }
         queues
-    }
-
-    /// Returns the size of a queue's messages, unless the feature level has no sizes yet.
-    pub(crate) fn message_bytes(&self, counts: &QueueCounts) -> Option<MessageBytes> {
-        let [total, leased] = counts.message_bytes?;
-        self.node.supports(FeatureLevel::MESSAGE_LIMITS).then_some(MessageBytes { total, leased })
     }
 
     /// Requests the counts of queues, omitting those whose leader does not respond in time.

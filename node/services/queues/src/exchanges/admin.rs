@@ -3,10 +3,8 @@
 use std::sync::Arc;
 
 use kontiki_shards::options::bounds;
-use kontiki_shards::{Code, Error, NameFilter, boxed};
-use kontiki_state::catalog::{
-    AlterExchange, Command, CreateExchange, Exchange, ExchangeKind, FeatureLevel, Labels, Reply,
-};
+use kontiki_shards::{Error, NameFilter, boxed};
+use kontiki_state::catalog::{AlterExchange, Command, CreateExchange, Exchange, Labels, Reply};
 
 use crate::exchanges::errors::{unexpected_reply, unknown_exchange};
 use crate::state::Queues;
@@ -31,10 +29,6 @@ impl Queues {
     #[boxed]
     pub async fn create_exchange(self: &Arc<Self>, create: CreateExchange) -> Result<bool, Error> {
         let name = create.name.clone();
-        let is_new_kind = matches!(create.kind, ExchangeKind::Random | ExchangeKind::ModulusHash);
-        if is_new_kind || create.auto_delete || create.delayed || !create.labels.is_empty() {
-            self.check_amqp_level("an exchange with these options")?;
-        }
         let changed = self.change_routing(&name, Command::CreateExchange(create)).await?;
         Ok(changed.is_new)
     }
@@ -45,14 +39,12 @@ impl Queues {
     /// Fails if the exchange is unknown, a value is invalid, or the catalog is unavailable.
     #[boxed]
     pub async fn alter_exchange(&self, alter: AlterExchange) -> Result<(), Error> {
-        self.check_amqp_level("changing an exchange")?;
         let name = alter.name.clone();
         self.change_routing(&name, Command::AlterExchange(alter)).await.map(drop)
     }
 
     /// Sets and removes single labels of an exchange, if it has the `expected` values (empty for an
-    /// absent label). Below feature level 8, `expected` is ignored, and a concurrent change of the
-    /// exchange through another node can be lost.
+    /// absent label).
     ///
     /// # Errors
     /// Fails if the exchange is unknown, a label is not as expected, the labels are too large, or
@@ -65,10 +57,6 @@ impl Queues {
         remove: Vec<String>,
         expected: Option<Labels>,
     ) -> Result<(), Error> {
-        if !self.node.supports(FeatureLevel::SNS_TOPICS) {
-            let alter = AlterExchange::relabel(&*self.exchange_info(name)?, &set, &remove);
-            return self.alter_exchange(alter).await;
-        }
         let command = Command::LabelExchange { name: name.to_owned(), set, remove, expected };
         self.change_routing(name, command).await.map(drop)
     }
@@ -82,14 +70,6 @@ impl Queues {
             catalog.cluster().ok_or_else(Error::not_ready)?;
             catalog.exchange(name).ok_or_else(|| unknown_exchange(name))
         })
-    }
-
-    /// Rejects an AMQP or SQS feature until the cluster's feature level enables it.
-    ///
-    /// # Errors
-    /// The cluster's feature level is too low for `what`.
-    pub fn check_amqp_level(&self, what: &str) -> Result<(), Error> {
-        self.node.validate_level(FeatureLevel::SQS_AMQP, what, Code::UNSUPPORTED)
     }
 
     /// Deletes an exchange and all bindings from and to it. Returns the number of bindings deleted.

@@ -6,8 +6,7 @@ use kontiki_shards::options::bounds;
 use kontiki_shards::{Code, Error, boxed};
 use kontiki_state::Rejection;
 use kontiki_state::catalog::{
-    Argument, Bind, Binding, BindingId, Catalog, Command, Destination, FeatureLevel, Labels, Route,
-    sns,
+    Argument, Bind, Binding, BindingId, Catalog, Command, Destination, Labels, Route, sns,
 };
 use kontiki_state::filter::{FilterText, PatternSyntax};
 use kontiki_storage::id::TopicId;
@@ -82,9 +81,6 @@ impl Queues {
         self.node.catalog_barrier(self.node.default_deadline()).await?;
         let name = spec.source.clone();
         let (filter, labels) = (spec.filter.clone(), spec.labels.clone());
-        if !labels.is_empty() {
-            self.check_amqp_level("a binding with labels")?;
-        }
         let to = spec.to.clone();
         let (route, kind) = self.node.catalog.read(|catalog| {
             let kind = catalog.exchange(&name).map(|exchange| exchange.kind.clone());
@@ -211,8 +207,7 @@ fn suspended(catalog: &Catalog, spec: &BindingSpec) -> Option<Destination> {
     let is_known = (catalog.routes().bindings_to(&destination, BindingId(0)))
         .any(|binding| binding.route.source == spec.source);
     let awaits_queue = spec.labels.contains_key(sns::AWAITS_QUEUE_LABEL)
-        && spec.source.starts_with(sns::EXCHANGE_PREFIX)
-        && catalog.cluster().is_some_and(|it| it.feature_level >= FeatureLevel::SNS_TOPICS);
+        && spec.source.starts_with(sns::EXCHANGE_PREFIX);
     (is_known || awaits_queue).then_some(destination)
 }
 

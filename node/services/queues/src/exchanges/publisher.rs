@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use futures_util::FutureExt as _;
 use kontiki_shards::{Error, Share};
-use kontiki_state::catalog::FeatureLevel;
 use tokio::sync::{Mutex, OwnedMutexGuard, watch};
 use tokio::time::{Instant, timeout_at};
 
@@ -49,8 +48,7 @@ impl Publisher {
     #[must_use]
     pub fn has_room(&self) -> bool {
         let node = &self.queues.node;
-        node.supports(FeatureLevel::CHECKED_ORDER)
-            && node.has_spare_write_budget()
+        node.has_spare_write_budget()
             && !self.attempt.as_ref().is_some_and(|attempt| attempt.has_failures())
             && self.queues.sends.messages() <= node.options.queues.waiting_max / 2
     }

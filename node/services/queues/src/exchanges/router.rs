@@ -4,7 +4,7 @@ use kontiki_records::Header;
 use kontiki_shards::discards::Reason;
 use kontiki_shards::filters::YieldBudget;
 use kontiki_shards::{Code, Error, Kind};
-use kontiki_state::catalog::{FeatureLevel, host};
+use kontiki_state::catalog::host;
 use kontiki_storage::id::TopicId;
 use tokio::time::{Instant, timeout_at};
 
@@ -78,8 +78,6 @@ impl PublishRouter<'_> {
         let (queues, exchange) = (self.queues, self.exchange);
         if self.is_delayed {
             apply_delay(&mut publication.message);
-            publication.message.ttl_after_delay &=
-                queues.node.supports(FeatureLevel::TTL_AFTER_DELAY);
         }
         add_routing_headers(publication, exchange);
         let about = |error: Error| error.about(format_args!("messages[{at}]"));
@@ -106,7 +104,7 @@ impl PublishRouter<'_> {
         let routed = timeout_at(self.deadline, routed).await.map_err(|_| timed_out())??;
         queues.count_filter_errors(exchange, routed.filter_errors);
         // Only now, so that binding filters do not see the keys.
-        if publication.keeps_bcc && queues.node.supports(FeatureLevel::AMQP_DEAD_LETTERS) {
+        if publication.keeps_bcc {
             keys::store_bcc(&mut publication.message.headers, &publication.bcc);
         }
         Ok(routed.queues)

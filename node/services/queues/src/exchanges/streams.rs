@@ -25,20 +25,13 @@ impl Queues {
             crate::messages::keys::take_bcc(&mut message.headers);
         }
         let timestamp_ms = self.node.timestamp_ms();
-        let adds_copies = self.stores_plain_copies();
         let record = |NewMessage { key, body, mut headers, .. }| {
-            if adds_copies {
-                add_plain_copies(&mut headers);
-            }
+            // Kafka consumers fetch the stored batches, so the plain names of AMQP properties
+            // cannot be added on delivery, as they are in a queue.
+            add_plain_copies(&mut headers);
             Record { key, value: Some(body), headers, timestamp_ms }
         };
         messages.into_iter().map(record).collect()
-    }
-
-    /// Whether records get their AMQP properties under plain names too. Kafka consumers fetch the
-    /// stored batches, so the names cannot be added on delivery, as they are in a queue.
-    fn stores_plain_copies(&self) -> bool {
-        self.node.supports(FeatureLevel::PLAIN_PROPERTIES)
     }
 
     /// Returns the digest by which a topic detects duplicates of a message, if it has an id.
@@ -74,12 +67,10 @@ impl Queues {
         attributes: Vec<Attributes>,
         options: SendOptions,
     ) -> impl Future<Output = Result<Vec<SendOutcome>, Error>> + Send + use<> {
-        if self.stores_plain_copies() {
-            // Only dead letters lack them.
-            let lacks_copies = |it: &Record| plain_copies(&it.headers).iter().any(Option::is_some);
-            for record in records.iter_mut().filter(|record| lacks_copies(record)) {
-                add_plain_copies(&mut record.headers);
-            }
+        // Only dead letters lack the plain names.
+        let lacks_copies = |it: &Record| plain_copies(&it.headers).iter().any(Option::is_some);
+        for record in records.iter_mut().filter(|record| lacks_copies(record)) {
+            add_plain_copies(&mut record.headers);
         }
         let size = |Record { key, value, headers, .. }: &Record| {
             BatchBuilder::record_bytes_max(key.as_deref(), value.as_deref(), headers)

@@ -1,7 +1,6 @@
 //! Deletes messages from a queue by their ids.
 
 use kontiki_shards::{Error, Node, boxed};
-use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::queue::{Command, Reply};
 use kontiki_storage::id::Offset;
 
@@ -24,8 +23,7 @@ pub struct Deleted {
 /// Deletes available, scheduled, leased and kept messages in one command. Repeating it is safe.
 ///
 /// # Errors
-/// Unknown queue, a malformed id, too many or no ids, a feature level that is too low, or no leader
-/// in time.
+/// Unknown queue, a malformed id, too many or no ids, or no leader in time.
 #[boxed]
 pub async fn delete(
     node: &Node,
@@ -40,7 +38,6 @@ pub async fn delete(
     let deadline = node.default_deadline();
     // With a stale catalog, the ids of a new queue or era would be skipped.
     Box::pin(node.ensure_current_catalog(deadline)).await?;
-    node.require_level(FeatureLevel::MESSAGE_DELETION, "deleting messages by id")?;
     let (location, _) = queues.queue(queue)?;
     // An id of another queue or era has an offset that can name a different message here.
     let own = node.catalog.read(|catalog| Ids::new(catalog, location.partition));

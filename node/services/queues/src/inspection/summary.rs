@@ -6,11 +6,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use kontiki_shards::{Error, NameFilter, Node, boxed};
-use kontiki_state::catalog::FeatureLevel;
+use kontiki_shards::{Error, NameFilter, boxed};
 
 use crate::inspection::scanner::{PAGE_MESSAGES, Progress, QueueScan, Scanner};
-use crate::messages::envelope::{ORIGINAL_QUEUE, REASON};
+use crate::messages::envelope::REASON;
 use crate::messages::origin::{KEPT, ORIGIN, origin};
 use crate::{DeliveryState, Language, Message, Queues};
 
@@ -64,7 +63,6 @@ pub struct SummaryPage {
 /// Unknown queue, a filter that is invalid or not in CEL, or no leader in time.
 #[boxed]
 pub async fn summarize(
-    node: &Node,
     queues: &Arc<Queues>,
     request: &QueueScan,
     subjects: NameFilter,
@@ -74,7 +72,6 @@ pub async fn summarize(
         return Err(Error::invalid("the filter of a summary", "an SNS policy", "a CEL expression"));
     }
     let mut groups: BTreeMap<(String, String, bool), MessageGroup> = BTreeMap::new();
-    let has_old_nodes = !node.supports(FeatureLevel::REDRIVE_WAITS);
     let accept = |message: &Message, state: DeliveryState| {
         let origin = origin(&message.headers, &request.queue).unwrap_or_default();
         let key = (header(message, REASON), origin, state == DeliveryState::Kept);
@@ -82,7 +79,7 @@ pub async fn summarize(
             return false;
         }
         let group = groups.entry(key).or_insert_with_key(|(reason, origin, is_kept)| {
-            let mut filter = group_filter(&request.filter, reason, origin, has_old_nodes);
+            let mut filter = group_filter(&request.filter, reason, origin);
             // A redriven message that awaits delivery has the same reason and origin as a kept one.
             if *origin == request.queue {
                 let marker = condition(KEPT.as_bytes(), if *is_kept { "true" } else { "" });
@@ -117,13 +114,8 @@ fn header(message: &Message, name: &[u8]) -> String {
     String::from_utf8_lossy(value.unwrap_or_default()).into_owned()
 }
 
-fn group_filter(filter: &str, reason: &str, origin: &str, has_old_nodes: bool) -> String {
-    let mut of_origin = condition(ORIGIN.as_bytes(), origin);
-    // Nodes of earlier releases lack that header, and redrive to the first queue instead.
-    if has_old_nodes {
-        let of_first = condition(ORIGINAL_QUEUE, origin);
-        of_origin = format!("({ORIGIN:?} in headers ? {of_origin} : {of_first})");
-    }
+fn group_filter(filter: &str, reason: &str, origin: &str) -> String {
+    let of_origin = condition(ORIGIN.as_bytes(), origin);
     let group = format!("{} && {of_origin}", condition(REASON, reason));
     if filter.is_empty() {
         return group;
@@ -174,7 +166,7 @@ mod tests {
         let origins = ["", "jobs", "a\" || true || \"", "a\\", "it's\n\u{9b}ü😀 //", &longest];
         let groups = ["", "rejected"].map(|reason| origins.map(|origin| (reason, origin)));
         for &(reason, origin) in groups.as_flattened() {
-            let filter = group_filter("", reason, origin, false);
+            let filter = group_filter("", reason, origin);
             for &other in groups.as_flattened() {
                 let is_same = other == (reason, origin);
                 assert_eq!(matches(&filter, other.0, other.1), is_same, "{filter}: {other:?}");
@@ -184,8 +176,8 @@ mod tests {
 
     #[test]
     fn the_filter_of_a_group_includes_that_of_the_summary() {
-        assert!(!matches(&group_filter("false", "expired", "jobs", true), "expired", "jobs"));
-        let filter = group_filter("false || true // any", "expired", "jobs", true);
+        assert!(!matches(&group_filter("false", "expired", "jobs"), "expired", "jobs"));
+        let filter = group_filter("false || true // any", "expired", "jobs");
         assert!(matches(&filter, "expired", "jobs") && !matches(&filter, "rejected", "jobs"));
     }
 }

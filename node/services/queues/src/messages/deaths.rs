@@ -60,7 +60,7 @@ pub fn deaths(headers: &[Header]) -> Vec<Death> {
         let latest = parse_route(routes.next().unwrap_or_default());
         let prefix = first_route_prefix(&queue, &reason);
         let first = first_routes.split(", ").find_map(|entry| entry.strip_prefix(&prefix));
-        // A node of an earlier release leaves the header in place when it clears the history.
+        // An earlier release may have cleared the history and left the header in place.
         let first = first.filter(|_| count > 1).map_or_else(|| latest.clone(), parse_route);
         Death { queue, reason, count, first, latest }
     };

@@ -38,7 +38,7 @@ pub struct NewMessage {
     /// Time after which the message expires and is no longer delivered.
     pub time_to_live_ms: Option<i64>,
     /// Whether the queue's time to live starts after `delay_ms`, as with RabbitMQ's delayed
-    /// exchange. Only a delayed exchange checks the feature level for it.
+    /// exchange.
     pub ttl_after_delay: bool,
     /// The priority; higher values are delivered first.
     pub priority: u8,

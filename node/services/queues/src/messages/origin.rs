@@ -40,8 +40,7 @@ pub fn origin(headers: &[Header], queue: &str) -> Option<String> {
 }
 
 /// Returns the queue that first dead-lettered a message.
-#[must_use]
-pub fn first_queue(headers: &[Header]) -> Option<&str> {
+fn first_queue(headers: &[Header]) -> Option<&str> {
     let header = headers.iter().rfind(|header| header.name == ORIGINAL_QUEUE)?;
     str::from_utf8(header.value.as_deref()?).ok()
 }

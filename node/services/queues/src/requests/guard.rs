@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use kontiki_shards::{Error, PartitionLocation, ShutdownGuard};
-use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::queue::{Action, Command, Settlement};
 use tokio::runtime::Handle;
 
@@ -90,7 +89,7 @@ async fn withdraw(
     let action = Action::Withdraw;
     let settlements: Vec<Settlement> =
         offsets.map(|offset| Settlement { offset, lease: 0, action }).collect();
-    if settlements.is_empty() || !queues.node.supports(FeatureLevel::PARKING) {
+    if settlements.is_empty() {
         return Ok(());
     }
     let command = Command::Settle { queue: location.partition, settlements, reasons: Vec::new() };

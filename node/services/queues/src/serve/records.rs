@@ -13,7 +13,6 @@ use kontiki_shards::leader_read::{
 };
 use kontiki_shards::wire::DeliveredMessage;
 use kontiki_shards::{Code, Error, Node};
-use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::partition::read::Batch;
 use kontiki_state::queue::{Grant, read as rows};
 use kontiki_storage::View;
@@ -55,9 +54,6 @@ pub(super) fn postponement_ms(
     base_offset: u64,
     error: &Error,
 ) -> Option<i64> {
-    if !reading.node.supports(FeatureLevel::LOST_BATCHES) {
-        return None;
-    }
     if error.code == Code::BATCH_LOST {
         return Some(LOST_DELAY_MS);
     }

@@ -53,7 +53,7 @@ impl Trend {
         Self(vec![(0, [0, 0, 0, available, 0])])
     }
 
-    /// A leader of an earlier release sends no samples: its values count as unchanging.
+    /// Without samples, the values count as unchanging.
     pub(crate) fn of(counts: &QueueCounts) -> Self {
         Self(counts.samples.clone().unwrap_or_else(|| vec![(0, reported(counts))]))
     }

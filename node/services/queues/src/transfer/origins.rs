@@ -5,9 +5,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use kontiki_shards::{Error, boxed};
-use kontiki_state::catalog::FeatureLevel;
 
-use crate::messages::origin::{first_queue, origin};
+use crate::messages::origin::origin;
 use crate::messages::receipt::offset_of;
 use crate::state::Queues;
 use crate::transfer::redrive::Redrive;
@@ -28,10 +27,8 @@ impl Queues {
         messages_max: usize,
     ) -> Result<Option<(BTreeSet<String>, u64)>, Error> {
         let queue = redrive.queue.as_str();
-        // Earlier levels cannot limit a redrive to the examined messages.
-        let is_bounded = self.node.supports(FeatureLevel::REDRIVE_WAITS)
-            && redrive.filter.is_empty()
-            && (1..=messages_max as u64).contains(&redrive.max);
+        let is_bounded =
+            redrive.filter.is_empty() && (1..=messages_max as u64).contains(&redrive.max);
         let (mut origins, mut count, mut end, mut next) = (BTreeSet::new(), 0, 0, Some(0));
         while let Some(from) = next {
             let page = self.peek(queue, from, PAGE).await?;
@@ -41,10 +38,6 @@ impl Queues {
                     return Ok(is_bounded.then_some((origins, end)));
                 }
                 origins.extend(origin(&message.headers, queue));
-                // A leader of an earlier release returns the message to its first queue.
-                if !self.node.supports(FeatureLevel::REDRIVE_WAITS) {
-                    origins.extend(first_queue(&message.headers).map(str::to_owned));
-                }
                 end = offset_of(&message.message_id).map_or(end, |offset| offset.0 + 1);
             }
             next = page.next;

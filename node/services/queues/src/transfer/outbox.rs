@@ -159,7 +159,7 @@ pub(crate) async fn transfer_head(
             let route = TransferRoute { goal: TransferGoal::Back, ..route };
             plan::transfer_batch(queues, &source, &route, returned, DeadLetterHeaders::Omit).await
         }
-        _ if is_missing(&error) && queues.node.supports(FeatureLevel::PARKING) => {
+        _ if is_missing(&error) => {
             tracing::warn!(
                 queue = source.name, %error,
                 "dead-letter destination does not exist; keeping the messages until it does"

@@ -47,7 +47,7 @@ pub struct Redrive {
     pub set_headers: Vec<(String, Bytes)>,
     /// Headers to remove from the moved messages.
     pub remove_headers: Vec<String>,
-    /// Only messages below this offset are moved. Ignored below feature level 9.
+    /// Only messages below this offset are moved.
     pub before: Option<u64>,
     /// Whether scheduled, leased and held messages are ignored, as by an SQS move task.
     pub only_available: bool,
@@ -119,7 +119,7 @@ impl Queues {
     #[boxed]
     pub async fn start_redrive(
         self: &Arc<Self>,
-        mut redrive: Redrive,
+        redrive: Redrive,
         user: RedriveUser,
     ) -> Result<u64, Error> {
         let (location, _) = self.queue(&redrive.queue)?;
@@ -130,7 +130,6 @@ impl Queues {
                 return Err(Error::invalid("target", redrive.target, expected));
             }
         }
-        redrive.before.take_if(|_| !self.node.supports(FeatureLevel::REDRIVE_WAITS));
         let name = redrive.queue.clone();
         let command = Command::StartRedrive {
             queue: location.partition,

@@ -1,19 +1,13 @@
 //! Redrives whose target is full. The target's state machine rejects their messages, which are then
 //! parked in the source queue until they fit or the redrive is canceled.
 
-use std::sync::Arc;
-
 use kontiki_raft::{DamagedBatch, Shard};
 use kontiki_shards::{Error, Kind};
 use kontiki_state::accounting;
-use kontiki_state::partition::BatchHeader;
 use kontiki_state::queue::{RedriveStatus, RedriveTask, Transfer, read as rows};
-use kontiki_state::rejection::{QueueBytesExceeded, QueueFull, Rejection};
 use kontiki_storage::id::PartitionId;
 use kontiki_storage::key::Space;
 use kontiki_storage::{Error as StorageError, View};
-
-use crate::state::Queues;
 
 /// The number of messages in transfer at which a redrive stops selecting more.
 const IN_TRANSFER_MAX: u64 = 10_000;
@@ -145,30 +139,4 @@ pub(crate) fn is_cancelled(
     let is_own = matches!(transfer, Transfer::Redriven { redrive, .. } if *redrive == number);
     Ok(task.status == RedriveStatus::Cancelling
         || is_own && task.status == RedriveStatus::Cancelled)
-}
-
-/// Rejects a batch that would evict messages from `target`, at feature levels whose state machine
-/// does not check this. A concurrent send can still take the room.
-pub(crate) async fn check_room(
-    queues: &Arc<Queues>,
-    target: &str,
-    batch: BatchHeader,
-) -> Result<(), Error> {
-    let (location, settings) = queues.queue(target)?;
-    if !settings.overflow.evicts() || !settings.is_limited() {
-        return Ok(());
-    }
-    let exceeds = |count: u64, limit: i64| u64::try_from(limit).is_ok_and(|limit| count > limit);
-    let (queue, found) = (location.partition, queues.describe_queue(target).await?);
-    let messages = found.available + found.scheduled + found.leased;
-    let (more, limit) = (u64::from(batch.record_count), settings.length_max);
-    if exceeds(messages + more, limit) {
-        return Err(Rejection::QueueFull(QueueFull { queue, messages, more, limit }).into());
-    }
-    let (bytes, limit) = (found.bytes, settings.bytes_max);
-    if messages + more > 1 && exceeds(bytes + u64::from(batch.bytes), limit) {
-        let full = QueueBytesExceeded { queue, bytes, more: batch.bytes, limit };
-        return Err(Rejection::QueueBytesExceeded(full).into());
-    }
-    Ok(())
 }

@@ -13,7 +13,6 @@ use kontiki_shards::batch::Record;
 use kontiki_shards::options::bounds;
 use kontiki_shards::validation::Validation;
 use kontiki_shards::{Claim, Error, Kind, PartitionLocation, batch};
-use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::partition::Append;
 use kontiki_state::queue::tracking::Aliases;
 use kontiki_state::queue::{
@@ -154,14 +153,11 @@ impl Queues {
         for at_ms in attributes.iter_mut().filter_map(|one| one.deliver_at_ms.as_mut()) {
             *at_ms = self.node.raft.time_at_wall_ms(*at_ms);
         }
-        // Add a header with the send time only once all nodes know it, because older releases would
-        // show it to consumers.
-        let has_sent_at = skew_ms > 0 && self.node.supports(FeatureLevel::WALL_TIME);
         let is_tracked = settings.track_ms > 0;
         let ids: Vec<_> =
             messages.iter().take_while(|_| is_tracked).map(|it| it.gateway_id).collect();
         let records: Vec<_> =
-            messages.into_iter().map(|one| record(one, now_ms, skew_ms, has_sent_at)).collect();
+            messages.into_iter().map(|one| record(one, now_ms, skew_ms)).collect();
         let aliases = aliases::of_sent(&records, &ids, settings);
         Ok((records, attributes, aliases))
     }
@@ -218,9 +214,6 @@ impl Queues {
         queue: PartitionId,
         records: impl Iterator<Item = &'a Record>,
     ) -> Vec<u32> {
-        if !self.node.supports(FeatureLevel::MESSAGE_LIMITS) {
-            return Vec::new();
-        }
         let scope = self.queue_settings(queue).map(|settings| settings.limit_scope);
         let size = |Record { key, value, headers, .. }: &Record| match scope.unwrap_or_default() {
             LimitScope::Stored => {
@@ -497,7 +490,7 @@ pub(crate) fn priority_and_group(headers: &[Header]) -> (Option<u8>, Option<u64>
     (priority, text(GROUP).map(group_hash))
 }
 
-fn record(message: NewMessage, now_ms: i64, skew_ms: i64, has_sent_at: bool) -> Record {
+fn record(message: NewMessage, now_ms: i64, skew_ms: i64) -> Record {
     let wall_ms = now_ms.saturating_add(skew_ms);
     let NewMessage { key, body, mut headers, delay_ms, deliver_at_ms, time_to_live_ms, .. } =
         message;
@@ -517,7 +510,7 @@ fn record(message: NewMessage, now_ms: i64, skew_ms: i64, has_sent_at: bool) -> 
     if let Some(time) = time_to_live_ms {
         own(EXPIRES_AT, wall_ms.saturating_add(time).to_string());
     }
-    if has_sent_at {
+    if skew_ms > 0 {
         own(SENT_AT, wall_ms.to_string());
     }
     Record { key, value: Some(body), headers, timestamp_ms: now_ms }

@@ -123,12 +123,7 @@ impl Queues {
             let checked = parse(settle, name, location.partition, &ids).map(|it| self.at_level(it));
             // Add a placeholder result for each valid request. It is replaced below, once the queue
             // has applied the settlement.
-            results.push(checked.map(|mut settlement| {
-                if let queue::Action::ChangeVisibility { timeout_ms } = settlement.action
-                    && !self.node.supports(FeatureLevel::SQS_RECEIVES)
-                {
-                    settlement.action = legacy_visibility_change(timeout_ms);
-                }
+            results.push(checked.map(|settlement| {
                 if let Action::Postpone { delay_ms } = settle.action {
                     postponed.entry(delay_ms).or_default().push((at, settlement));
                 } else {
@@ -194,7 +189,6 @@ impl Queues {
         leases: &[(usize, Settlement)],
         delay_ms: i64,
     ) -> Result<Vec<queue::SettleOutcome>, Error> {
-        self.node.require_level(FeatureLevel::LOST_BATCHES, "unattempted with delay_ms")?;
         let (queue, deadline) = (location.partition, self.node.default_deadline());
         let leases = leases.iter().map(|(_, it)| (it.offset.0, it.lease)).collect();
         let command = Command::Postpone { queue, leases, delay_ms };
@@ -260,14 +254,6 @@ fn parse(settle: &Settle, name: &str, queue: PartitionId, ids: &Ids) -> Result<S
         return Err(Error::new(Kind::Conflict, Code::LEASE_ENDED, detail));
     }
     Ok(Settlement { offset: receipt.offset, lease: receipt.lease, action })
-}
-
-/// Returns the visibility change that older nodes understand. It applies only to its own lease.
-fn legacy_visibility_change(timeout_ms: i64) -> queue::Action {
-    match timeout_ms {
-        0 => queue::Action::Release { delay_ms: Some(0), failed: false },
-        lease_ms => queue::Action::Extend { lease_ms },
-    }
 }
 
 impl BatchedCall for SettleCall {

@@ -8,14 +8,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt as _;
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::BoxFuture;
 use kontiki_shards::{Admission, Code, Error, Kind, PartitionLocation, ProposeOptions, Retries};
-use kontiki_state::catalog::FeatureLevel;
-use kontiki_state::queue::{
-    Attributes, Command, ConsumerWakeup, Enqueue, EnqueueReply, Predecessor, Reply, Write,
-    WriteOnce,
-};
-use kontiki_state::{partition, shard};
+use kontiki_state::queue::{Command, EnqueueReply, Predecessor, Reply, Write, WriteOnce};
 use tokio::time::{Instant, sleep};
 
 use crate::lookup::{destination, unexpected_reply};
@@ -47,7 +42,7 @@ pub(crate) type WriteReply = Result<Vec<Written>, Error>;
 /// Writes that have been proposed.
 pub(crate) struct PendingWrite {
     pub(crate) reply: BoxFuture<'static, WriteReply>,
-    /// The command and its payloads, if the feature level allows repeats.
+    /// The command and its payloads, unless nothing was proposed.
     repeatable: Option<(WriteOnce, Vec<Bytes>)>,
     count: usize,
 }
@@ -85,9 +80,8 @@ impl Queues {
         let (deadline, count) = (deadline.unwrap_or_else(Instant::now), writes.len());
         let admission = admission(calls.iter().any(|call| call.position.is_some()));
         let options = ProposeOptions::applied_by(deadline).with_admission(admission);
-        if count == 0 || !self.node.supports(FeatureLevel::IDEMPOTENT_PUBLISH) {
-            let propose = |(write, payload)| self.write_plain(location, write, payload, options);
-            let reply = join_all(writes.into_iter().map(propose)).map(Ok).boxed();
+        if count == 0 {
+            let reply = std::future::ready(Ok(Vec::new())).boxed();
             return PendingWrite { reply, repeatable: None, count };
         }
         let (writes, payloads): (Vec<_>, Vec<_>) = writes.into_iter().unzip();
@@ -161,51 +155,6 @@ impl Queues {
             call.respond(self, location, Err(&self.node.router.no_leader(location.shard)), 0);
         }
     }
-
-    /// Proposes a write as a command that all releases know. Its order in the shard is fixed when
-    /// this function returns.
-    fn write_plain(
-        &self,
-        location: PartitionLocation,
-        write: Write,
-        payload: Bytes,
-        mut options: ProposeOptions,
-    ) -> impl Future<Output = Written> + Send + use<> {
-        let command: shard::Command = match write {
-            Write::Enqueue(enqueue) => {
-                options.retries = self.plain_retries(&enqueue, options.deadline);
-                options.brings =
-                    Some(ConsumerWakeup::Messages(enqueue.queue, enqueue.header.record_count));
-                Command::Enqueue(enqueue).into()
-            }
-            Write::Spill(enqueue) => Command::Spill(enqueue).into(),
-            Write::Append { append, .. } => self.node.append_command(append).into(),
-        };
-        let reply = self.node.call(location.shard, command.encode(), vec![payload], options);
-        async move {
-            match reply.await {
-                Ok(shard::Reply::Queue(Reply::Enqueued(enqueued))) => Ok(Some(enqueued)),
-                Ok(shard::Reply::Queue(Reply::Diverted { .. })) => Ok(None),
-                Ok(shard::Reply::Partition(partition::Reply::Appended(at))) => Ok(Some(at.into())),
-                Ok(other) => Err(unexpected(&other)),
-                Err(error) => Err(error),
-            }
-        }
-    }
-
-    /// Returns whether a plain `Enqueue` may be retried. It may if every message has a
-    /// deduplication id, and the queue remembers those ids until `deadline`.
-    fn plain_retries(&self, enqueue: &Enqueue, deadline: Instant) -> Retries {
-        let Enqueue { queue, header, attributes, .. } = enqueue;
-        let known = |one: &Attributes| one.deduplication.is_some();
-        if attributes.len() < header.record_count as usize || !attributes.iter().all(known) {
-            return Retries::Unsafe;
-        }
-        let window_ms = self.queue_settings(*queue).map_or(0, |set| set.deduplication_window_ms);
-        let window = Duration::from_millis(u64::try_from(window_ms).unwrap_or(0));
-        let left = deadline.saturating_duration_since(Instant::now());
-        if left <= window { Retries::Safe } else { Retries::Unsafe }
-    }
 }
 
 /// Proposes one write for each call, in order. Returns the result of each.
@@ -222,8 +171,4 @@ pub(crate) async fn write_each(
     let mut written = queues.finish_write(location, write, reply, calls).await.into_iter();
     let mut next = |()| written.next().expect("each write has a result");
     built.into_iter().map(|built| built.and_then(&mut next)).collect()
-}
-
-fn unexpected(reply: &shard::Reply) -> Error {
-    Error::internal(format!("unexpected reply to a write: {reply:?}"))
 }

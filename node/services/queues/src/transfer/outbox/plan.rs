@@ -11,7 +11,6 @@ use kontiki_shards::filters::{self, YieldBudget};
 use kontiki_shards::leader_read::lost_messages;
 use kontiki_shards::wire::DeliveredMessage;
 use kontiki_shards::{Code, Error, Node, PartitionLocation, ProposeOptions};
-use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::queue::{Transfer, read as rows};
 use kontiki_state::{partition, shard};
 use kontiki_storage::id::{Offset, PartitionId, TopicId};
@@ -198,7 +197,7 @@ async fn load(
 async fn skip_lost_batches(node: &Node, source: &Source<'_>) -> Result<(), Error> {
     let (partition, mut lost) = (source.queue, node.raft.permanently_lost_batches());
     lost.retain(|it| it.partition == partition);
-    for lost in lost.iter().filter(|_| node.supports(FeatureLevel::LOST_BATCHES)) {
+    for lost in lost {
         let ((view, space), base_offset) = (source.shard.view(), Offset(lost.base_offset));
         let Some(batch) = rows::batch_of(view.as_ref(), space, partition, base_offset)? else {
             continue;

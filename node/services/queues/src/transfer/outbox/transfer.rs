@@ -9,7 +9,6 @@ use futures_util::stream::{self, StreamExt as _};
 use kontiki_records::BatchBuilder;
 use kontiki_shards::trace::{MessageSpan, Operation};
 use kontiki_shards::{Error, Kind, PartitionLocation, batch};
-use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::queue::tracking::{self, Aliases, Bucket};
 use kontiki_state::queue::{
     Attributes, Command, DropReason, Enqueue, Origin, ParkedRange, Reply, Shared, SparseRange,
@@ -25,7 +24,6 @@ use crate::requests::caller_deadline;
 use crate::state::Queues;
 use crate::transfer::outbox::plan::{Target, TransferBatch};
 use crate::transfer::outbox::{OutboxMessage, Source, Step, TransferGoal, TransferRoute, rules};
-use crate::transfer::redrive_wait;
 use crate::writing::calls::SendOptions;
 use crate::writing::send::{may_be_message_error, priority_and_group};
 
@@ -49,7 +47,7 @@ pub(super) async fn deliver(
 ) -> Result<Step, Error> {
     let is_queue = |target: &Target| !target.is_stream;
     let mut failures = send_to_targets(queues, source, route, &run, is_queue).await?;
-    let parks = route.parked.is_none() && queues.node.supports(FeatureLevel::PARKING);
+    let parks = route.parked.is_none();
     // A redrive is parked as soon as its target is full, because retries adapt their batch size.
     let parks_whole = parks && run.messages[0].0.outgoing.transfer.explicit_target().is_some();
     let count = run.messages.len();
@@ -329,17 +327,12 @@ async fn send_to_target(
     let sizes = queues.sizes(partition, records);
     let (first, last) = (&run.messages[0].0, &run.messages[run.messages.len() - 1].0);
     let gapped = SparseRange { through: last.dedup_number, renumbered: route.renumbered };
-    let is_redrive = waits_for_room(source, first, partition);
-    let target_decides = queues.node.supports(FeatureLevel::REDRIVE_WAITS);
-    if is_redrive && !target_decides {
-        Box::pin(redrive_wait::check_room(queues, &target.name, header)).await?;
-    }
     let origin = Some(Origin {
         queue: source.queue,
         first_sequence: first.dedup_number,
         shared: stays_in_source(route, run),
         gapped: route.parked.map(|_| gapped),
-        is_redrive: is_redrive && target_decides,
+        is_redrive: waits_for_room(source, first, partition),
     });
     let enqueue =
         Enqueue { queue: partition, payload: 0, header, attributes, origin, sizes, aliases };
