@@ -25,8 +25,6 @@ pub struct Options {
     /// stops reading from the connection. Also the maximum size of a transaction. 1 MiB ..= 1 GiB;
     /// default 32 MiB.
     pub unconfirmed_bytes_max: usize,
-    /// Has no effect: publishes do not wait in the gateway. 0 ..= 100; default 5.
-    pub linger_ms: u64,
     /// For a fast consumer of a deep backlog, the node leases in advance the messages that the
     /// consumer will process in this time plus two commits; 0: disabled. 0 ..= 50; default 10.
     pub read_ahead_ms: u64,
@@ -56,7 +54,6 @@ impl Default for Options {
             message_bytes_max: 16 << 20,
             heartbeat_ms: 60_000,
             unconfirmed_bytes_max: 32 << 20,
-            linger_ms: 5,
             read_ahead_ms: 10,
             ack_interval_ms: 10,
             consumer_timeout_ms: 1_800_000,
@@ -82,7 +79,6 @@ impl Options {
             ("message_bytes_max", self.message_bytes_max as u64, KIB, 64 * MIB),
             ("heartbeat_ms", self.heartbeat_ms, 0, 3_600_000),
             ("unconfirmed_bytes_max", self.unconfirmed_bytes_max as u64, MIB, 1 << 30),
-            ("linger_ms", self.linger_ms, 0, 100),
             ("read_ahead_ms", self.read_ahead_ms, 0, 50),
             ("ack_interval_ms", self.ack_interval_ms, 0, 100),
             ("consumer_timeout_ms", self.consumer_timeout_ms, 1_000, 604_800_000),

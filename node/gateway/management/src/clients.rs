@@ -31,7 +31,7 @@ pub(crate) enum RowKind {
     Consumers,
     /// The number of channels and the number of consumers of each connection.
     Counts,
-    /// One row about the node's process. A node of an earlier release returns none.
+    /// One row about the node's process.
     Process,
 }
 

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use kontiki_amqp::topology::Policy;
-use kontiki_broker::{Component, FeatureLevel, Parameter, ParameterKey};
+use kontiki_broker::{Component, Parameter, ParameterKey};
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
@@ -208,11 +208,9 @@ pub(crate) async fn set_user_field(
     Ok(())
 }
 
-/// Stores a parameter that has no effect, once all nodes can decode it.
+/// Stores a parameter that has no effect.
 pub(crate) async fn store(call: &RequestContext, key: ParameterKey, value: &Value) -> Result<()> {
-    if call.session.has_feature_level(FeatureLevel::RABBITMQ_RESOURCES) {
-        call.session.set_parameter(Parameter { key, value: value.to_string() }).await?;
-    }
+    call.session.set_parameter(Parameter { key, value: value.to_string() }).await?;
     Ok(())
 }
 

@@ -2,7 +2,7 @@
 //! cannot restrict a user's channels or routing keys, so it accepts only values that allow all.
 
 use kontiki_broker::access::{QuotaChange, User};
-use kontiki_broker::{Component, FeatureLevel, ParameterKey};
+use kontiki_broker::{Component, ParameterKey};
 use serde_json::{Value, json};
 
 use crate::call::RequestContext;
@@ -124,11 +124,6 @@ pub(crate) async fn delete_topic_permissions(
     user: &str,
     only: Option<&str>,
 ) -> Result<()> {
-    // Below this level a PUT stores nothing, so a missing permission is no error.
-    if !call.session.has_feature_level(FeatureLevel::RABBITMQ_RESOURCES) {
-        users::get(call, user)?;
-        return call.host(host).map(drop);
-    }
     for permission in topic_permissions(call, host, user)? {
         let exchange = fields::text(&permission, "exchange")?;
         if only.is_none_or(|only| only == exchange) {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use kontiki_broker::access::{
     NewUser, Origin, User, UserChange, can_have_password, is_certificate_user, parse_imported,
 };
-use kontiki_broker::{Component, FeatureLevel, Kind};
+use kontiki_broker::{Component, Kind};
 use serde_json::{Value, json};
 
 use crate::call::{RequestContext, Tag};
@@ -136,7 +136,7 @@ async fn mark(call: &RequestContext, name: String, body: &Value, is_new: bool) -
     let had_password = body["has_password"].as_bool().unwrap_or(is_new);
     if is_local && had_password && can_have_password(&name) && !is_certificate_user(&name) {
         session.mark_password_lost(name).await?;
-    } else if is_local && session.has_feature_level(FeatureLevel::LOCAL_USERS) {
+    } else if is_local {
         session.set_user_origin(name, Origin::Local).await?;
     } else if can_have_password(&name) {
         session.doubt_user(name).await?;

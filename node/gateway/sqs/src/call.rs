@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use http::header::HOST;
 use http::request::Parts;
+use kontiki_broker::Session;
 use kontiki_broker::access::policy::{AccessRequest, Action, Effect, Sqs};
 use kontiki_broker::access::{Kind, Right};
 use kontiki_broker::options::bounds::TIMEOUT_MS_DEFAULT;
 use kontiki_broker::queues::QueueInfo;
-use kontiki_broker::{FeatureLevel, Session};
 
 use crate::fault::{Code, Fault};
 use crate::gateway::Gateway;
@@ -46,18 +46,6 @@ pub(crate) struct AuthorizedQueue<'a> {
 impl<'a> RequestContext<'a> {
     pub(crate) fn options(&self) -> &'a Options {
         &self.gateway.options
-    }
-
-    /// Refuses a value that `is_new` while the cluster may have nodes that would misread it. The
-    /// error is a reason for the client.
-    pub(crate) fn check_level(&self, is_new: bool) -> Result<(), String> {
-        self.require_level(is_new.then_some(FeatureLevel::SNS_TOPICS))
-    }
-
-    /// Like [`check_level`](Self::check_level), for a value that may need any level.
-    pub(crate) fn require_level(&self, needed: Option<FeatureLevel>) -> Result<(), String> {
-        let Some(needed) = needed else { return Ok(()) };
-        self.session.feature_level().require(needed, "this value").map_err(|it| it.to_string())
     }
 
     /// Returns the scheme and host that the client used to reach this node.

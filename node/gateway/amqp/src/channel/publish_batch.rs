@@ -2,8 +2,7 @@
 //!
 //! AMQP cannot ask a client to retry, so the gateway retries. If a destination definitely lacks
 //! a message, the gateway blocks the connection and retries until it is stored. The broker resolves
-//! an unknown outcome itself, unless the node stops, the shard halts or the feature level is too
-//! low.
+//! an unknown outcome itself, unless the node stops or the shard halts.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +13,7 @@ use kontiki_broker::exchanges::{Publication, Publish, PublishAttempt};
 use kontiki_broker::options::bounds::TIMEOUT_MS_DEFAULT;
 use kontiki_broker::queues::{MESSAGES_MAX, NewMessage};
 use kontiki_broker::requests::Reply;
-use kontiki_broker::{Code, Error, FeatureLevel, Kind, Publisher};
+use kontiki_broker::{Code, Error, Kind, Publisher};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::command::{Content, Cost};
@@ -25,9 +24,6 @@ use crate::topology::{AmqpError, VirtualHost};
 
 /// The timeout of one publish request.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(TIMEOUT_MS_DEFAULT as u64);
-/// Maximum retries of a message without confirms whose outcome is unknown, below the feature level
-/// [`FeatureLevel::IDEMPOTENT_PUBLISH`]. Each may create a duplicate.
-const DUPLICATES_MAX: u8 = 2;
 /// Minimum backoff before a retry.
 pub(super) const BACKOFF_MS_MIN: u32 = 100;
 /// `connection.blocked` is sent only if retries take at least this long.
@@ -58,7 +54,6 @@ pub(super) struct PendingPublish {
     reply_name: Option<Arc<str>>,
     /// Whether the message is routed to at most one queue.
     has_single_target: bool,
-    duplicates: u8,
 }
 
 fn publication(content: &Content, sender: &PublisherInfo<'_>) -> Result<Publication, AmqpError> {
@@ -79,7 +74,7 @@ impl PendingPublish {
         let has_one_key = first.cc.is_empty() && first.bcc.is_empty();
         let has_single_target = has_one_key && content.publish.exchange.as_str().is_empty();
         let (outcome, converted) = (PublishOutcome::Pending, Some(first));
-        Ok(Self { content, cost, outcome, converted, reply_name, has_single_target, duplicates: 0 })
+        Ok(Self { content, cost, outcome, converted, reply_name, has_single_target })
     }
 
     pub(super) fn publication(&mut self) -> Publication {
@@ -134,8 +129,6 @@ pub(super) struct StoreRound {
     publisher: Publisher,
     attempt: Arc<PublishAttempt>,
     confirms: bool,
-    /// Whether a message without confirms is retried after an unknown outcome.
-    may_duplicate: bool,
 }
 
 impl StoreRound {
@@ -145,9 +138,8 @@ impl StoreRound {
         confirms: bool,
     ) -> Arc<Self> {
         let (conn, host) = (Arc::clone(conn), conn.host());
-        let may_duplicate = !host.session().has_feature_level(FeatureLevel::IDEMPOTENT_PUBLISH);
         let publisher = host.session().publisher().for_attempt(Arc::clone(&attempt));
-        Arc::new(Self { conn, host, publisher, attempt, confirms, may_duplicate })
+        Arc::new(Self { conn, host, publisher, attempt, confirms })
     }
 
     /// As [`Publisher::has_room`]. New credentials need a new round.
@@ -244,7 +236,7 @@ impl StoreRound {
     /// Maps a publish error to an outcome.
     fn classify_error(
         &self,
-        entry: &mut PendingPublish,
+        entry: &PendingPublish,
         error: &Error,
         retry_cause: &mut Option<Error>,
     ) -> PublishOutcome {
@@ -282,11 +274,8 @@ impl StoreRound {
             if self.confirms {
                 return PublishOutcome::Rejected;
             }
-            if !self.may_duplicate || entry.duplicates == DUPLICATES_MAX {
-                let text = format_args!("message may not have been stored: {}", error.detail);
-                return PublishOutcome::Failed(AmqpError::new(AmqpError::INTERNAL_ERROR, text));
-            }
-            entry.duplicates += 1;
+            let text = format_args!("message may not have been stored: {}", error.detail);
+            return PublishOutcome::Failed(AmqpError::new(AmqpError::INTERNAL_ERROR, text));
         }
         retry_cause.get_or_insert_with(|| error.clone());
         PublishOutcome::Pending

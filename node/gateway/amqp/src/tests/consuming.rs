@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use amq_protocol::protocol::BasicProperties;
 use amq_protocol::types::AMQPValue;
+use kontiki_broker::access;
 use kontiki_broker::records::DeleteTarget;
 use kontiki_broker::testing::Disk;
 use kontiki_broker::transactions::Decision;
-use kontiki_broker::{FeatureLevel, access};
 use tokio::time::sleep;
 
 use super::client::{recv, send, table, text};
@@ -314,16 +314,13 @@ async fn streams_get_dead_letters_once_even_if_other_targets_reject_them() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn quorum_queue_has_default_priorities_from_the_feature_level_on() {
+async fn quorum_queue_has_default_priorities() {
     let sent = ["none", "2", "4", "5", "9"];
     let arguments = [("x-queue-type", text("quorum")), ("x-max-priority", 4.into())];
-    for (level, given, expected) in [
-        (FeatureLevel::SQS_AMQP, 1, sent),
-        (FeatureLevel::NEWEST, 0, sent),
-        (FeatureLevel::NEWEST, 1, ["9", "5", "none", "2", "4"]),
-        (FeatureLevel::NEWEST, 2, ["4", "5", "9", "2", "none"]),
-    ] {
-        let mut client = TestNode::at_level(level).await.connect().await;
+    for (given, expected) in
+        [(0, sent), (1, ["9", "5", "none", "2", "4"]), (2, ["4", "5", "9", "2", "none"])]
+    {
+        let mut client = TestNode::start().await.connect().await;
         client.declare("jobs", &arguments[..given]).await;
         client.publish("jobs", &sent[..1]).await;
         for body in &sent[1..] {

@@ -6,7 +6,6 @@ use std::time::Duration;
 use amq_protocol::frame::{AMQPContentHeader, AMQPFrame};
 use amq_protocol::protocol::BasicProperties;
 use amq_protocol::types::AMQPValue;
-use kontiki_broker::FeatureLevel;
 use kontiki_broker::testing::eventually;
 use tokio::time::sleep;
 
@@ -232,20 +231,18 @@ async fn a_headers_exchange_routes_by_the_history_and_not_by_a_republished_one()
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_purge_removes_dead_letters_without_a_route_from_its_feature_level() {
-    for (level, purged) in [(FeatureLevel(8), 0), (FeatureLevel::PURGE_DEAD_LETTERS, 1)] {
-        let node = TestNode::at_level(level).await;
-        let mut client = node.connect().await;
-        let strategy = ("x-dead-letter-strategy", text("at-least-once"));
-        let quorum = ("x-queue-type", text("quorum"));
-        client.declare("work", &[quorum, strategy, (EXCHANGE, text("amq.fanout"))]).await;
-        client.publish("work", &["m"]).await;
-        client.reject_next("work", false).await;
-        send!(client, Queue, queue::Purge, queue = "work".into());
-        assert_eq!(recv!(client, Queue, queue::PurgeOk).message_count, purged);
-        client.declare_bound("dead", "amq.fanout", "").await;
-        assert_eq!(settled_length(&node, "dead").await, u64::from(1 - purged));
-    }
+async fn a_purge_removes_dead_letters_without_a_route() {
+    let node = TestNode::start().await;
+    let mut client = node.connect().await;
+    let strategy = ("x-dead-letter-strategy", text("at-least-once"));
+    let quorum = ("x-queue-type", text("quorum"));
+    client.declare("work", &[quorum, strategy, (EXCHANGE, text("amq.fanout"))]).await;
+    client.publish("work", &["m"]).await;
+    client.reject_next("work", false).await;
+    send!(client, Queue, queue::Purge, queue = "work".into());
+    assert_eq!(recv!(client, Queue, queue::PurgeOk).message_count, 1);
+    client.declare_bound("dead", "amq.fanout", "").await;
+    assert_eq!(settled_length(&node, "dead").await, 0);
 }
 
 #[tokio::test(start_paused = true)]

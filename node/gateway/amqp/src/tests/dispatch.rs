@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use amq_protocol::frame::AMQPFrame;
-use kontiki_broker::FeatureLevel;
 use tokio::time::{sleep, timeout};
 
 use super::client::{Client, send};
-use super::node::{CREDIT_LEVELS, TestNode};
+use super::node::TestNode;
 
 /// Connects a consumer of `q`, and lets its first receive reach the queue.
 async fn worker(node: &TestNode, prefetch: u16, priority: i32) -> Client {
@@ -37,9 +36,8 @@ async fn received(client: &mut Client) -> Vec<usize> {
 
 #[tokio::test(start_paused = true)]
 async fn bursts_are_dealt_round_robin() {
-    let cases = CREDIT_LEVELS.map(|level| [(level, 3, 250), (level, 10, 0)]);
-    for (level, count, prefetch) in cases.concat() {
-        let node = TestNode::at_level(level).await;
+    for (count, prefetch) in [(3, 250), (10, 0)] {
+        let node = TestNode::start().await;
         let (mut publisher, mut workers) = (node.connect().await, Vec::new());
         for _ in 0..count {
             workers.push(worker(&node, prefetch, 0).await);
@@ -51,26 +49,24 @@ async fn bursts_are_dealt_round_robin() {
         }
         for (first, worker) in workers.iter_mut().enumerate() {
             let turns = Vec::from_iter((first..60).step_by(count));
-            assert_eq!(received(worker).await, turns, "level {level}");
+            assert_eq!(received(worker).await, turns);
         }
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_lower_priority_gets_messages_only_while_the_higher_one_is_blocked() {
-    for level in CREDIT_LEVELS {
-        let node = TestNode::at_level(level).await;
-        let mut publisher = node.connect().await;
-        let (mut low, mut high) = (worker(&node, 0, -1).await, worker(&node, 10, 0).await);
-        publish(&mut publisher, 0..7).await;
-        assert_eq!(received(&mut high).await, Vec::from_iter(0..7), "level {level}");
-        // These acknowledgements arrive while a receive for the other three messages is pending.
-        send!(high, Basic, basic::Ack, multiple = true);
-        sleep(Duration::from_secs(5)).await;
-        publish(&mut publisher, 7..30).await;
-        assert_eq!(received(&mut high).await, Vec::from_iter(7..17), "level {level}");
-        assert_eq!(received(&mut low).await, Vec::from_iter(17..30), "level {level}");
-    }
+    let node = TestNode::start().await;
+    let mut publisher = node.connect().await;
+    let (mut low, mut high) = (worker(&node, 0, -1).await, worker(&node, 10, 0).await);
+    publish(&mut publisher, 0..7).await;
+    assert_eq!(received(&mut high).await, Vec::from_iter(0..7));
+    // These acknowledgements arrive while a receive for the other three messages is pending.
+    send!(high, Basic, basic::Ack, multiple = true);
+    sleep(Duration::from_secs(5)).await;
+    publish(&mut publisher, 7..30).await;
+    assert_eq!(received(&mut high).await, Vec::from_iter(7..17));
+    assert_eq!(received(&mut low).await, Vec::from_iter(17..30));
 }
 
 #[tokio::test(start_paused = true)]
@@ -96,19 +92,17 @@ async fn a_consumer_keeps_the_prefetch_limit_that_it_started_with() {
 
 #[tokio::test(start_paused = true)]
 async fn a_standby_gets_the_messages_of_a_crashed_consumer_first() {
-    for level in [FeatureLevel(8), FeatureLevel::STORED_CONSUMERS] {
-        let node = TestNode::at_level(level).await;
-        let (mut active, mut standby) = (node.connect().await, node.connect().await);
-        active.declare("single", &[("x-single-active-consumer", true.into())]).await;
-        active.publish("single", &["0", "1", "2", "3", "4"]).await;
-        active.qos(2, false).await;
-        active.consume("single", &[]).await;
-        active.expect(&["0", "1"]).await;
-        standby.consume("single", &[]).await;
-        standby.expect_no_frame().await;
-        drop(active);
-        assert_eq!(received(&mut standby).await, Vec::from_iter(0..5), "level {level}");
-    }
+    let node = TestNode::start().await;
+    let (mut active, mut standby) = (node.connect().await, node.connect().await);
+    active.declare("single", &[("x-single-active-consumer", true.into())]).await;
+    active.publish("single", &["0", "1", "2", "3", "4"]).await;
+    active.qos(2, false).await;
+    active.consume("single", &[]).await;
+    active.expect(&["0", "1"]).await;
+    standby.consume("single", &[]).await;
+    standby.expect_no_frame().await;
+    drop(active);
+    assert_eq!(received(&mut standby).await, Vec::from_iter(0..5));
 }
 
 #[tokio::test(start_paused = true)]

@@ -7,7 +7,7 @@ use amq_protocol::types::AMQPValue;
 use kontiki_broker::queues::{Create, LimitScope};
 
 use super::client::{Client, recv, send, text};
-use super::node::{CREDIT_LEVELS, TestNode};
+use super::node::TestNode;
 use super::publishing::{confirms, connect_with_confirms};
 use crate::topology::VirtualHost;
 
@@ -73,9 +73,9 @@ async fn each_message_of_a_burst_is_kept_or_dead_lettered() {
 #[tokio::test(start_paused = true)]
 async fn messages_that_a_waiting_consumer_can_take_do_not_count() {
     let cases = [("drop-head", 100, 90..100, 30..90), ("reject-publish-dlx", 40, 30..40, 40..100)];
-    for (level, limit) in CREDIT_LEVELS.map(|level| LIMITS.map(|limit| (level, limit))).concat() {
+    for limit in LIMITS {
         for (overflow, confirmed, kept, dead) in cases.clone() {
-            let node = TestNode::at_level(level).await;
+            let node = TestNode::start().await;
             let (mut publisher, mut consumer) =
                 (connect_with_confirms(&node).await, node.connect().await);
             publisher.declare_limited(limit, overflow).await;
@@ -84,7 +84,7 @@ async fn messages_that_a_waiting_consumer_can_take_do_not_count() {
             // A consumer reports its free capacity to the queue, and that report expires. Wait long
             // enough to test its renewal.
             tokio::time::sleep(Duration::from_secs(200)).await;
-            assert_eq!(publisher.burst(100).await, confirmed, "{level} {limit:?} {overflow}");
+            assert_eq!(publisher.burst(100).await, confirmed, "{limit:?} {overflow}");
             consumer.expect_numbers(0..30).await;
             expect_in(&node, "limited", kept).await;
             expect_in(&node, "q", dead).await;

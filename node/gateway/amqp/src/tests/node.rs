@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_broker::testing::{self, Disk};
-use kontiki_broker::{BrokerConfig, FeatureLevel, access};
+use kontiki_broker::{BrokerConfig, access};
 use kontiki_gateway::peer_info::PeerInfo;
 use kontiki_storage::memory::Device;
 
@@ -13,9 +13,6 @@ use super::client::Client;
 use crate::{Gateway, Options, Registry, serve_connection};
 
 const BEGIN_MS: i64 = 1_800_000_000_000;
-/// Consumers poll at the first level, and hold standing credit at the second.
-pub(super) const CREDIT_LEVELS: [FeatureLevel; 2] =
-    [FeatureLevel(10), FeatureLevel::STANDING_CREDIT];
 
 pub(super) struct TestNode(pub(super) Arc<Gateway>, testing::TestNode);
 
@@ -47,13 +44,6 @@ impl TestNode {
     /// Starts a node on a disk that may already contain data.
     pub(super) async fn on_disk(disk: &Disk, options: Options, access: access::Options) -> Self {
         Self::run(BrokerConfig { access, ..testing::start(disk, BEGIN_MS) }, options).await
-    }
-
-    /// Starts a node whose cluster is at the given feature level.
-    pub(super) async fn at_level(level: FeatureLevel) -> Self {
-        let mut start = testing::start(&Disk::new(), BEGIN_MS);
-        start.spec.features.newest = level;
-        Self::run(start, Options::default()).await
     }
 
     pub(super) async fn run(start: BrokerConfig, options: Options) -> Self {

@@ -6,7 +6,6 @@ use std::time::Duration;
 use amq_protocol::protocol::BasicProperties;
 use amq_protocol::types::AMQPValue;
 use futures_util::future::join_all;
-use kontiki_broker::FeatureLevel;
 use kontiki_broker::exchanges::{Publication, Publish};
 use kontiki_broker::queues::Create;
 use kontiki_broker::testing::{self, Device, Disk};
@@ -18,10 +17,8 @@ use crate::Options;
 
 #[tokio::test(start_paused = true)]
 async fn a_throttled_queue_causes_no_duplicate_in_the_other_destinations() {
-    for (level, has_confirms) in
-        [(FeatureLevel(8), false), (FeatureLevel::NEWEST, false), (FeatureLevel::NEWEST, true)]
-    {
-        let node = TestNode::at_level(level).await;
+    for has_confirms in [false, true] {
+        let node = TestNode::start().await;
         let settings = [("send_rate_max".to_owned(), "1".to_owned())].into();
         let create = Create {
             queue: "slow".to_owned(),

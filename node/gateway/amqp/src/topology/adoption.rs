@@ -9,7 +9,7 @@ use std::ops::Range;
 use kontiki_broker::queues::{Overflow, QueueSettings};
 use kontiki_broker::topics::adoption;
 use kontiki_broker::topics::queue_settings::{set, show};
-use kontiki_broker::{Error, FeatureLevel, Kind, boxed};
+use kontiki_broker::{Error, Kind, boxed};
 
 use super::queue::{DECLARATION_LABEL, Declaration};
 use super::settings::{SettingsMap, arguments_of};
@@ -96,9 +96,6 @@ impl VirtualHost {
                 declaration.spared_to = offsets.iter().map(|it| it.end).collect();
             }
         }
-        if !declaration.spared_to.is_empty() && !self.can_spare() {
-            return Ok(());
-        }
         self.mark_stream(&stream.native, &declaration).await
     }
 
@@ -121,11 +118,6 @@ impl VirtualHost {
         Ok(current.iter().map(|it| it.name).filter(|it| it.starts_with("retention_")).collect())
     }
 
-    /// If not, a policy that could drop stored data waits for a later declaration.
-    fn can_spare(&self) -> bool {
-        self.session.has_feature_level(FeatureLevel::SPARED_MESSAGES)
-    }
-
     async fn is_adopted(&self, queue: &Queue) -> bool {
         self.system.catalog_barrier().await.is_ok()
             && matches!(self.as_system().find(&queue.name), Ok(Some(it)) if it.is_declared())
@@ -141,13 +133,6 @@ impl VirtualHost {
         }
         let policy = self.policies().of_queue(&queue.name, queue.kind).definition;
         let applied = with_policy(own.as_ref().unwrap_or(&current), &policy, self.name())?;
-        if own.is_none()
-            && !self.can_spare()
-            && applied.is_stricter_than(&current)
-            && self.system.describe_queue(&queue.native).await?.bytes > 0
-        {
-            return Ok(());
-        }
         let (old, mut new) = (show(&current), show(&applied));
         let reset = old.keys().filter(|name| !new.contains_key(*name)).cloned().collect();
         new.retain(|name, value| old.get(name) != Some(value));

@@ -4,7 +4,7 @@
 
 use futures_util::stream::{self, StreamExt as _};
 use kontiki_broker::exchanges::AlterExchange;
-use kontiki_broker::{Error, FeatureLevel, Kind, boxed};
+use kontiki_broker::{Error, Kind, boxed};
 
 use super::adoption::is_lower;
 use super::exchange::DeclareExchange;
@@ -19,12 +19,6 @@ const ATTEMPTS: usize = 8;
 const DEAD_LETTER_ROUTE: [&str; 2] = ["dead_letter_exchange", "dead_letter_routing_key"];
 
 impl VirtualHost {
-    /// Whether a queue of this type can count only ready (not unacknowledged) messages toward its
-    /// length and size limits, as RabbitMQ does.
-    pub(super) fn supports_ready_limits(&self, kind: QueueType) -> bool {
-        kind != QueueType::Stream && self.session.has_feature_level(FeatureLevel::MESSAGE_LIMITS)
-    }
-
     /// Applies the current policies, regardless of the client's own permissions.
     ///
     /// # Errors
@@ -51,7 +45,7 @@ impl VirtualHost {
             let policy = policies.of_queue(&queue.name, queue.kind).definition;
             let is_outdated = !queue.declaration.limits_ready
                 && !queue.declaration.foreign
-                && host.supports_ready_limits(queue.kind);
+                && queue.kind != QueueType::Stream;
             let is_waiting = !queue.declaration.spared_to.is_empty();
             if policy != queue.declaration.policy || is_outdated || is_waiting {
                 changes.push(queue.name);
@@ -105,7 +99,7 @@ impl VirtualHost {
         }
         let before = queue.declaration.settings(self.name());
         let is_first_policy = queue.declaration.policy.is_empty();
-        let limits_ready = queue.declaration.limits_ready || self.supports_ready_limits(queue.kind);
+        let limits_ready = queue.declaration.limits_ready || queue.kind != QueueType::Stream;
         let mut declaration = Declaration { policy, limits_ready, ..queue.declaration.clone() };
         let overridden = std::mem::take(&mut declaration.overridden);
         let mut set = declaration.settings(self.name());

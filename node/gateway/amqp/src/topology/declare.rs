@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use kontiki_broker::access::{Kind as ResourceKind, Right};
 use kontiki_broker::{
-    Component, Destination, Error, FeatureLevel, Kind, Parameter, ParameterKey, boxed, queues,
-    topics,
+    Component, Destination, Error, Kind, Parameter, ParameterKey, boxed, queues, topics,
 };
 use serde::Deserialize as _;
 
@@ -135,11 +134,8 @@ impl VirtualHost {
         }
         let owner = self.owner.as_ref().filter(|_| exclusive);
         let owner = owner.map(|owner| (self.session.node().0, owner.registration.id().to_owned()));
-        let default_priorities = kind == QueueType::Quorum
-            && !arguments.contains_key("x-max-priority")
-            && self.session.has_feature_level(FeatureLevel::PRIORITY_MIN);
-        let has_strict_cycles = kind != QueueType::Stream
-            && self.session.has_feature_level(FeatureLevel::AMQP_DEAD_LETTERS);
+        let default_priorities =
+            kind == QueueType::Quorum && !arguments.contains_key("x-max-priority");
         Ok(Declaration {
             kind,
             durable,
@@ -147,8 +143,8 @@ impl VirtualHost {
             owner,
             arguments,
             default_priorities,
-            limits_ready: self.supports_ready_limits(kind),
-            has_strict_cycles,
+            limits_ready: kind != QueueType::Stream,
+            has_strict_cycles: kind != QueueType::Stream,
             ..Declaration::default()
         })
     }

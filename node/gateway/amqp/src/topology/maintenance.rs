@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt as _};
 use kontiki_broker::cluster::ClusterDescription;
-use kontiki_broker::{Broker, Component, FeatureLevel, Parameter, Session, boxed, host};
+use kontiki_broker::{Broker, Component, Parameter, Session, boxed, host};
 use tokio::time::Instant;
 
 use super::delete::DELETE_CONCURRENCY;
@@ -46,7 +46,6 @@ struct MaintenanceState {
     unreachable_passes: BTreeMap<u32, u32>,
     scan_duration: Duration,
     policies: [Vec<Arc<Parameter>>; 2],
-    limits_ready: bool,
     /// Number of maintenance passes left to wait before changed policies are applied.
     grace: u8,
     /// Whether a stream's policy waits for earlier records to go.
@@ -170,10 +169,6 @@ impl Hosts {
                 .map(|it| session.parameters(it, None));
             if policies != state.policies {
                 (state.policies, state.grace, state.applied) = (policies, GRACE_PASSES, None);
-            }
-            let limits_ready = session.has_feature_level(FeatureLevel::MESSAGE_LIMITS);
-            if limits_ready != state.limits_ready {
-                (state.limits_ready, state.applied) = (limits_ready, None);
             }
         }
         let delete = |queue: u64| async move {

@@ -67,14 +67,14 @@ pub(super) struct Declaration {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) spared_to: Vec<u64>,
     /// Whether this quorum queue supports message priorities even without `x-max-priority`. False
-    /// if it was declared before the cluster's feature level allowed that.
+    /// if an earlier release declared it without them.
     pub(super) default_priorities: bool,
     /// Whether the queue's length and size limits ignore unacknowledged deliveries, as in RabbitMQ.
-    /// Existing queues switch to this once the cluster's feature level allows it.
+    /// A queue from an earlier release switches to this when policies are applied.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) limits_ready: bool,
-    /// Whether only a rejection allows a dead-letter cycle, as in RabbitMQ. False if the queue was
-    /// declared before the cluster's feature level allowed that, so that an upgrade drops nothing.
+    /// Whether only a rejection allows a dead-letter cycle, as in RabbitMQ. False if an earlier
+    /// release declared the queue without this rule, so that an upgrade drops nothing.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) has_strict_cycles: bool,
     /// Whether a file of definitions states the arguments, so that it can also remove them.

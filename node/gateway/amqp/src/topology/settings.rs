@@ -78,7 +78,7 @@ impl Declaration {
         if self.string("dead-letter-exchange").is_none() {
             return labels;
         }
-        // An existing queue gets these two labels with `limits_ready`, when all nodes apply them.
+        // An existing queue gets these two labels with `limits_ready`.
         if self.limits_ready && self.string("dead-letter-routing-key") == Some("") {
             labels.insert(format!("label.{EMPTY_KEY_LABEL}"), true.to_string());
         }

@@ -65,8 +65,7 @@ pub(super) fn to_label(
         ("DeliveryPolicy", _) => compact()?,
         ("Policy", _) => {
             let text = compact()?;
-            let policy = policy::parse(Service::Sns, &text, topic, call.options());
-            policy.and_then(|it| call.require_level(it.feature_level())).map_err(invalid)?;
+            policy::parse(Service::Sns, &text, topic, call.options()).map_err(invalid)?;
             text
         }
         // There is no archive, so it can only be turned off.

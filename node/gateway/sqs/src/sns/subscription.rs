@@ -9,7 +9,7 @@ use kontiki_broker::exchanges::{
 };
 use serde_json::json;
 
-use super::{NOTIFICATION, PREFIX, RAW, ignores_unknown, parse_bool, unsupported};
+use super::{NOTIFICATION, PREFIX, RAW, parse_bool, unsupported};
 use crate::call::RequestContext;
 use crate::fault::Fault;
 use crate::message::notification::subscription_id;
@@ -100,7 +100,6 @@ impl Subscription {
                 ));
             }
             ("RedrivePolicy", "") => self.dead_letter = None,
-            ("RedrivePolicy", _) if ignores_unknown(call) && call.check_level(true).is_err() => {}
             ("RedrivePolicy", _) => {
                 let queue = self.read_redrive_policy(call, value);
                 self.dead_letter = queue.map_err(|why| Fault::invalid_value(name, value, why))?;
@@ -124,7 +123,6 @@ impl Subscription {
         if fields.is_empty() {
             return Ok(None);
         }
-        call.check_level(true)?;
         let arn = fields.get("deadLetterTargetArn").and_then(serde_json::Value::as_str);
         let name =
             call.options().name_in_arn("sqs", arn.ok_or("deadLetterTargetArn is missing")?)?;

@@ -7,7 +7,7 @@ use kontiki_broker::access::Kind as ResourceKind;
 use kontiki_broker::access::policy::{AccessRequest, Action, Effect, Sns};
 use kontiki_broker::exchanges::{Exchange, Labels};
 use kontiki_broker::queues::DeduplicationNamespace;
-use kontiki_broker::{FeatureLevel, Kind, Session};
+use kontiki_broker::{Kind, Session};
 
 use super::PREFIX;
 use crate::call::RequestContext;
@@ -89,11 +89,7 @@ impl<'a> AuthorizedTopic<'a> {
     /// including earlier ones with the same name. With `FifoThroughputScope=MessageGroup`, each
     /// `group` has its own. The scope of a subscribed queue does not apply.
     pub(super) fn deduplication_namespace(&self, group: &str) -> Option<DeduplicationNamespace> {
-        // Scope deduplication IDs to the topic only once all nodes support that. Otherwise an older
-        // node would not recognize a retry as a duplicate.
-        if !self.arn.ends_with(FIFO_SUFFIX)
-            || !self.session.has_feature_level(FeatureLevel::SNS_TOPICS)
-        {
+        if !self.arn.ends_with(FIFO_SUFFIX) {
             return None;
         }
         let Exchange { name, created_ms, labels, .. } = &*self.exchange;
@@ -102,9 +98,7 @@ impl<'a> AuthorizedTopic<'a> {
         if is_per_group {
             namespace = names::uuid(namespace.as_bytes(), group.as_bytes());
         }
-        let spans_groups =
-            !is_per_group && self.session.has_feature_level(FeatureLevel::SNS_TOPIC_SCOPE);
-        Some(DeduplicationNamespace { id: namespace.into_bytes(), spans_groups })
+        Some(DeduplicationNamespace { id: namespace.into_bytes(), spans_groups: !is_per_group })
     }
 
     pub(super) fn fifo_rules(&self) -> FifoRules {

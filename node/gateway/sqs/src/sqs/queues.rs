@@ -3,7 +3,7 @@
 use kontiki_broker::access::policy::Sqs;
 use kontiki_broker::access::{Kind as ResourceKind, Right};
 use kontiki_broker::queues::{Create, QueueInfo};
-use kontiki_broker::{Code as BrokerCode, FeatureLevel, Kind};
+use kontiki_broker::{Code as BrokerCode, Kind};
 
 use super::settings::{self, SettingsChange};
 use super::{attributes, tags};
@@ -108,10 +108,7 @@ pub(super) async fn set(
     }
     let mut change = SettingsChange::default();
     change.read(call, &queue.info.name, queue.info.settings.fifo)?;
-    if queue.info.settings.fifo
-        && change.set.contains_key("delay_ms")
-        && call.session.has_feature_level(FeatureLevel::RETROACTIVE_DELAY)
-    {
+    if queue.info.settings.fifo && change.set.contains_key("delay_ms") {
         change.setting("retroactive_delay", true);
     }
     change.label("LastModifiedTimestamp", call.session.wall_ms() / 1_000);

@@ -215,9 +215,7 @@ fn label_value(
         "Policy" | "RedriveAllowPolicy" if value.is_empty() => String::new(),
         "Policy" => {
             let text = compact().map_err(invalid)?;
-            let policy =
-                policy::parse(Service::Sqs, &text, queue, call.options()).map_err(invalid)?;
-            call.require_level(policy.feature_level()).map_err(invalid)?;
+            policy::parse(Service::Sqs, &text, queue, call.options()).map_err(invalid)?;
             text
         }
         "RedriveAllowPolicy" => {

@@ -1,16 +1,14 @@
 //! SNS tests: each topic deduplicates its messages separately, a subscription survives the
 //! deletion of its queue, and undeliverable messages go to its dead-letter queue.
 
-use kontiki_broker::FeatureLevel;
 use kontiki_broker::exchanges::sns::{NEEDS_POLICY_LABEL, RAW};
 use kontiki_broker::exchanges::{BindingQuery, Labels, Publication, Publish};
 use kontiki_broker::queues::{Action, NewMessage, Receive, Settle};
-use kontiki_broker::testing::{self, Disk};
 use percent_encoding::utf8_percent_encode;
 use serde_json::{Value, json};
 use tokio::io::AsyncReadExt as _;
 
-use super::node::{TestNode, now_ms};
+use super::node::TestNode;
 use crate::Options;
 use crate::call::TIMEOUT;
 use crate::names::RESERVED;
@@ -309,20 +307,6 @@ async fn a_fifo_topic_deduplicates_by_its_own_scope_in_every_queue() {
     }
 }
 
-#[tokio::test]
-async fn the_scope_of_the_queue_applies_while_older_nodes_may_get_a_retry() {
-    let mut start = testing::start(&Disk::new(), now_ms());
-    start.spec.features.newest = FeatureLevel(FeatureLevel::SNS_TOPIC_SCOPE.0 - 1);
-    let node = TestNode::start_from(Options::default(), start).await;
-    let attributes = json!({"FifoQueue": "true", "DeduplicationScope": "messageGroup"});
-    node.call("CreateQueue", json!({"QueueName": "q.fifo", "Attributes": attributes})).await.json();
-    node.subscribe("a.fifo", "q.fifo").await;
-    for group in ["g", "h", "g"] {
-        node.publish("a.fifo", &format!("a&MessageGroupId={group}&MessageDeduplicationId=7")).await;
-    }
-    assert_eq!(node.drain("q.fifo", 2, Action::Acknowledge).await, ["a", "a"]);
-}
-
 /// Returns the parameters of a request with one attribute.
 fn attribute(name: &str, value: &Value) -> String {
     let value = utf8_percent_encode(&value.to_string(), RESERVED).to_string();
@@ -347,24 +331,4 @@ async fn attributes_that_an_earlier_release_ignored_are_no_conflict() {
     let name = attribute("DisplayName", &json!(1));
     let refused = node.get(&format!("/?Action=CreateTopic&Name=a&{name}")).await;
     assert_eq!(refused.outcome(), "400 InvalidParameter");
-}
-
-#[tokio::test]
-async fn policies_that_older_nodes_would_misread_need_the_feature_level() {
-    let mut start = testing::start(&Disk::new(), now_ms());
-    start.spec.features.newest = FeatureLevel(FeatureLevel::SNS_TOPICS.0 - 1);
-    let node = TestNode::start_from(Options::default(), start).await;
-    let create = json!({"QueueName": "jobs", "Attributes": policy("Allow")});
-    node.call("CreateQueue", create).await.json();
-    node.sns("CreateTopic", "Name=a").await;
-    let plain = json!({"Bool": {"aws:SecureTransport": "false"}});
-    let deny = json!({"Effect": "Deny", "Principal": "*", "Action": "*", "Condition": plain});
-    let tls = json!({"Statement": deny});
-    for refused in [
-        node.call("SetQueueAttributes", json!({"Attributes": {"Policy": tls.to_string()}})).await,
-        node.get(&format!("/?Action=CreateTopic&Name=b&{}", attribute("Policy", &tls))).await,
-        node.get(&format!("/?Action=Subscribe&{}", subscription_with_redrive())).await,
-    ] {
-        assert!(refused.body.contains("raise-feature-level"), "{}", refused.body);
-    }
 }
