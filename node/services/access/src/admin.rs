@@ -114,22 +114,19 @@ impl Authenticator {
         let own = self.access().user(&name).and_then(|user| user.quota);
         let quota = Some(change.apply_to(own.unwrap_or(self.default_quota())));
         check_quota(quota)?;
-        let quota_change = self.node().supports(FeatureLevel::QUOTA_CHANGES).then_some(change);
-        let alter = AlterUser { name, quota, quota_change, ..AlterUser::default() };
+        let alter = AlterUser { name, quota, quota_change: Some(change), ..AlterUser::default() };
         self.propose_change(Command::AlterUser(alter)).await
     }
 
     /// Declares whether a token with a user's name gets that user's roles and permissions.
     ///
     /// # Errors
-    /// The user does not exist or must stay local, the feature level is too low, or the catalog is
-    /// unavailable.
+    /// The user does not exist or must stay local, or the catalog is unavailable.
     #[boxed]
     pub async fn set_user_origin(&self, name: String, origin: Origin) -> Result<(), Error> {
         if origin == Origin::Unknown {
             return Err(Error::invalid("origin", origin.name(), "local or external"));
         }
-        self.node().require_level(FeatureLevel::LOCAL_USERS, "declaring a user's origin")?;
         let has_key = self.access().user(&name).is_some_and(|user| !user.keys.is_empty());
         if origin == Origin::External && has_key {
             let expected = "a user without an access key: one with a key is always local";
@@ -139,15 +136,13 @@ impl Authenticator {
         self.propose_change(Command::AlterUser(alter)).await
     }
 
-    /// Makes the origin of a user without a password unknown, at any feature level.
+    /// Makes the origin of a user without a password unknown.
     ///
     /// # Errors
     /// The user does not exist, or the catalog is unavailable.
     #[boxed]
     pub async fn doubt_user(&self, name: String) -> Result<(), Error> {
-        let origin = self.node().supports(FeatureLevel::LOCAL_USERS).then_some(Origin::Unknown);
-        let password = origin.is_none().then(Password::placeholder);
-        let alter = AlterUser { name, password, origin, ..AlterUser::default() };
+        let alter = AlterUser { name, origin: Some(Origin::Unknown), ..AlterUser::default() };
         self.propose_change(Command::AlterUser(alter)).await
     }
 
@@ -298,12 +293,10 @@ impl Authenticator {
     /// Adds a rule. Returns its number and whether it already existed.
     ///
     /// # Errors
-    /// The role does not exist, a name is invalid, the feature level is too low for the rule's
-    /// kind, or the catalog is unavailable.
+    /// The role does not exist, a name is invalid, or the catalog is unavailable.
     #[boxed]
     pub async fn add_rule(&self, rule: Rule) -> Result<(u64, bool), Error> {
-        self.node().check_level(|level| rules::check_level(&rule, level))?;
-        self.node().catalog.read(|catalog| rules::check_meaning(&rule, catalog))?;
+        self.node().catalog.read(|catalog| rules::check_rule(&rule, catalog))?;
         rules::log_warning(&rule);
         let deadline = self.node().default_deadline();
         let reply = self.node().call_catalog(Command::AddRule { rule }, deadline).await?;

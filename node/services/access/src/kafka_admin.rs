@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use kontiki_shards::{Code, Error, Kind as ErrorKind, boxed};
+use kontiki_state::catalog::Command;
 use kontiki_state::catalog::access::{
     Kind, PRINCIPAL_BYTES_MAX, Rights, RuleSubject, ScramHash, ScramKeys,
 };
@@ -12,7 +13,6 @@ use kontiki_state::catalog::client_quota::{
     ClientQuota, EntityName, QuotaEntity, RateChange, Traffic,
 };
 use kontiki_state::catalog::kafka::{Acl, KafkaCommand};
-use kontiki_state::catalog::{Command, FeatureLevel};
 
 use crate::authenticator::Authenticator;
 use crate::client::{Client, Principal};
@@ -20,8 +20,6 @@ use crate::password::Scheme;
 use crate::rate_limit::RateLimit;
 use crate::roles::{LoginKind, certificate_user};
 use crate::{acls, admin, rules};
-
-const FEATURE: &str = "changing Kafka ACLs, SCRAM credentials and client quotas";
 
 /// Kafka's name for the user of an unauthenticated client.
 pub const ANONYMOUS: &str = "ANONYMOUS";
@@ -126,7 +124,7 @@ impl Authenticator {
     /// Deletes ACLs.
     ///
     /// # Errors
-    /// The feature level is too low, or the catalog is unavailable. Some ACLs may be deleted then.
+    /// The catalog is unavailable. Some ACLs may be deleted then.
     #[boxed]
     pub async fn delete_acls(&self, acls: &[Acl]) -> Result<(), Error> {
         // Delete the denials last, so that no permission appears in between.
@@ -155,8 +153,8 @@ impl Authenticator {
     /// Sets or deletes SCRAM credentials of a user, and creates the user if necessary.
     ///
     /// # Errors
-    /// The name or a credential is invalid, a credential to delete does not exist, the feature
-    /// level is too low, or the catalog is unavailable.
+    /// The name or a credential is invalid, a credential to delete does not exist, or the catalog
+    /// is unavailable.
     #[boxed]
     pub async fn alter_scram(&self, user: String, changes: Vec<ScramChange>) -> Result<(), Error> {
         acls::check_user(&user)?;
@@ -186,7 +184,7 @@ impl Authenticator {
     /// Changes the rates of a client quota, or only validates the change.
     ///
     /// # Errors
-    /// A name is invalid, the feature level is too low, or the catalog is unavailable.
+    /// A name is invalid, or the catalog is unavailable.
     #[boxed]
     pub async fn alter_client_quota(
         &self,
@@ -204,7 +202,7 @@ impl Authenticator {
             return Err(Error::invalid("client id length", id.len(), &expected));
         }
         if validate_only {
-            return self.node().require_level(FeatureLevel::KAFKA_ADMIN, FEATURE);
+            return Ok(());
         }
         self.propose_kafka(KafkaCommand::AlterClientQuota { entity, changes }).await
     }
@@ -238,7 +236,6 @@ impl Authenticator {
     }
 
     async fn propose_kafka(&self, command: KafkaCommand) -> Result<(), Error> {
-        self.node().require_level(FeatureLevel::KAFKA_ADMIN, FEATURE)?;
         // Boxed, to keep the futures of the callers small.
         Box::pin(self.propose_change(Command::Kafka(Box::new(command)))).await
     }

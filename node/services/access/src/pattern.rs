@@ -62,7 +62,7 @@ impl Pattern {
         }
     }
 
-    /// Whether the pattern uses syntax that nodes below feature level 8 cannot compile.
+    /// Whether the pattern uses syntax that cannot be matched in linear time.
     #[must_use]
     pub fn needs_backtracking(&self) -> bool {
         matches!(self.matcher, Matcher::Backtracking(_))

@@ -39,12 +39,6 @@ impl Permission {
         compiled.collect::<Result<_, Error>>().map(Self)
     }
 
-    /// Whether one of the patterns [needs backtracking](Pattern::needs_backtracking).
-    #[must_use]
-    pub fn needs_backtracking(&self) -> bool {
-        self.0.iter().any(|(pattern, _)| pattern.needs_backtracking())
-    }
-
     /// Returns the rights on `name`, a name within the virtual host.
     pub(crate) fn rights(&self, name: &str) -> Rights {
         let matching = self.0.iter().filter(|(pattern, _)| pattern.matches(name));

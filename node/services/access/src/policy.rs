@@ -15,7 +15,7 @@ mod parse;
 #[cfg(test)]
 mod tests;
 
-use kontiki_state::catalog::{FeatureLevel, sns};
+use kontiki_state::catalog::sns;
 
 pub use self::action::{Action, Service, Sns, Sqs};
 use self::condition::{Condition, ConditionKey};
@@ -74,10 +74,6 @@ pub struct Policy {
     statements: Vec<Statement>,
     /// Whether the stored text could not be compiled, so that the policy denies everything.
     pub is_invalid: bool,
-    /// Whether nodes that predate feature level 8 would ignore the policy or find it invalid.
-    is_extended: bool,
-    /// The same for feature level 9.
-    has_new_keys: bool,
 }
 
 #[derive(Debug)]
@@ -153,12 +149,6 @@ impl Policy {
         })
     }
 
-    /// Returns the feature level that all nodes need to evaluate the policy, if any.
-    pub fn feature_level(&self) -> Option<FeatureLevel> {
-        let extended = self.is_extended.then_some(FeatureLevel::SNS_TOPICS);
-        self.has_new_keys.then_some(FeatureLevel::POLICY_KEYS).or(extended)
-    }
-
     /// Returns the replacement for a stored policy that is invalid.
     pub fn deny_all(service: Service) -> Self {
         Self::deny(service, vec![Principal::Any])
@@ -167,7 +157,7 @@ impl Policy {
     fn deny(service: Service, principals: Vec<Principal>) -> Self {
         let actions = actions_of(service);
         let deny = Statement { effect: Effect::Deny, principals, actions, conditions: Vec::new() };
-        Self { statements: vec![deny], is_invalid: true, is_extended: false, has_new_keys: false }
+        Self { statements: vec![deny], is_invalid: true }
     }
 }
 

@@ -5,7 +5,7 @@
 
 use kontiki_shards::{Code, Error, Kind as ErrorKind};
 use kontiki_state::catalog::access::{Kind, ResourceNames, Right, Rights, Rule, RuleSubject};
-use kontiki_state::catalog::{Catalog, FeatureLevel, host};
+use kontiki_state::catalog::{Catalog, host};
 
 use crate::Scope;
 
@@ -14,14 +14,8 @@ const SYNTAX: &str = "use an exact name, or a prefix followed by a single *";
 /// Validates a rule against `catalog`, without adding it.
 ///
 /// # Errors
-/// The feature level is too low for the rule, or it would have no effect.
+/// The rule is new, and would not do what it appears to.
 pub fn check_rule(rule: &Rule, catalog: &Catalog) -> Result<(), Error> {
-    check_level(rule, catalog.cluster().ok_or_else(Error::not_ready)?.feature_level)?;
-    check_meaning(rule, catalog)
-}
-
-/// Rejects a new rule that would not do what it appears to.
-pub(crate) fn check_meaning(rule: &Rule, catalog: &Catalog) -> Result<(), Error> {
     let access = catalog.access();
     if access.rules_of(rule.subject.clone()).any(|row| row.rule == *rule) {
         return Ok(());
@@ -96,19 +90,6 @@ fn pattern(names: &ResourceNames) -> String {
         ResourceNames::Exact(name) => name.clone(),
         ResourceNames::Prefix(prefix) => format!("{prefix}*"),
     }
-}
-
-/// Rejects a rule that the nodes of an older release could not decode.
-pub(crate) fn check_level(rule: &Rule, current: FeatureLevel) -> Result<(), Error> {
-    if rule.kind == Some(Kind::Transaction) {
-        current.require(FeatureLevel::TRANSACTIONS, "rules for transactions")?;
-    } else if rule.kind == Some(Kind::Subject) {
-        current.require(FeatureLevel::SCHEMAS, "rules for subjects")?;
-    }
-    if rule.rights != Rights::ALL && rule.rights.has(Right::Browse) {
-        current.require(FeatureLevel::BROWSING, "rules for browsing")?;
-    }
-    Ok(())
 }
 
 /// Rejects a deny rule that would have no effect because it can never match. `exists` returns

@@ -8,8 +8,6 @@ use crate::roles::{self, CERTIFICATE, certificate_user};
 #[derive(Debug)]
 pub(super) struct Condition {
     pub key: ConditionKey,
-    /// Whether nodes that predate feature level 8 do not know the operator or the key.
-    pub is_extended: bool,
     comparison: Comparison,
     is_negated: bool,
     /// The result for a request without the key.
@@ -98,11 +96,8 @@ impl Condition {
             return Err(format!("The condition {operator} {name} must be true or false"));
         }
         let values = values.iter().map(|value| in_region(value, region)).collect();
-        let is_extended =
-            !matches!(operator, "ArnEquals" | "ArnLike" | "StringEquals" | "StringLike")
-                || !matches!(key, ConditionKey::SourceArn | ConditionKey::SourceAccount);
         let if_absent = if_absent || required != plain;
-        Ok(Self { key, is_extended, comparison, is_negated, if_absent, values })
+        Ok(Self { key, comparison, is_negated, if_absent, values })
     }
 
     /// Returns `None` if the cluster cannot evaluate the condition.
@@ -183,12 +178,6 @@ impl Condition {
         });
         let users = users.iter().map(|user| arn("user", user));
         Some(roles.map(|role| arn("role", role)).chain(users).collect())
-    }
-
-    /// Whether nodes that predate feature level 9 would find the condition invalid.
-    pub(super) fn has_new_key(&self) -> bool {
-        [ConditionKey::UserName, ConditionKey::PrincipalArn, ConditionKey::Unknown]
-            .contains(&self.key)
     }
 }
 

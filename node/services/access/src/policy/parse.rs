@@ -48,28 +48,20 @@ impl Policy {
         if statements.len() > statements_max {
             return Err(format!("At most {statements_max} statements are allowed"));
         }
-        let (mut compiled, mut is_extended) = (Vec::new(), service == Service::Sns);
-        let mut has_new_keys = false;
+        let mut compiled = Vec::new();
         for fields in statements {
             let fields = fields.as_object().ok_or("A statement must be an object")?;
             let statement = statement(fields, service, account)?;
             let resources =
                 fields.get("Resource").map(|all| strings("Resource", all)).transpose()?;
-            let matches = matches_resource(resources, service, name, account.id);
-            is_extended |= matches.is_err()
-                || statement.principals.is_empty()
-                || statement.conditions.iter().any(|condition| condition.is_extended)
-                || (fields.get("Principal").and_then(|all| all.get("Service")))
-                    .is_some_and(|all| one_or_many(all).iter().any(|it| it != "sns.amazonaws.com"));
-            has_new_keys |= statement.conditions.iter().any(Condition::has_new_key);
-            match matches {
+            match matches_resource(resources, service, name, account.id) {
                 Ok(true) => compiled.push(statement),
                 Err(reason) if statement.effect == Effect::Deny => return Err(reason),
                 // AWS accepts any text as a resource. Skipping an `Allow` cannot widen access.
                 Ok(false) | Err(_) => {}
             }
         }
-        Ok(Self { statements: compiled, is_invalid: false, is_extended, has_new_keys })
+        Ok(Self { statements: compiled, is_invalid: false })
     }
 
     /// Returns the replacement for an invalid policy in other protocols. It denies everything to

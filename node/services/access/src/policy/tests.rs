@@ -135,7 +135,6 @@ fn a_condition_that_cannot_be_evaluated_allows_nobody_and_denies_everybody() {
         for topic in [None, Some(TOPIC)] {
             assert_eq!([&allow, &deny].map(|it| decide(it, topic)), [None, Some(Effect::Deny)]);
         }
-        assert_eq!(parse(&allow).unwrap().feature_level(), Some(FeatureLevel::POLICY_KEYS));
     }
 }
 
