@@ -4,7 +4,7 @@ use futures_util::future::join_all;
 use kontiki_shards::options::bounds;
 use kontiki_shards::wire::PeerRequest as _;
 use kontiki_shards::{Error, NameFilter, Routing, boxed};
-use kontiki_state::catalog::{Cluster, FeatureLevel};
+use kontiki_state::catalog::Cluster;
 use kontiki_state::group::{GroupSummary, SHORT_NAME_BYTES_MAX};
 use kontiki_storage::id::ShardId;
 
@@ -110,9 +110,8 @@ impl Groups {
     /// Checks that the cluster can have a share group with this name.
     ///
     /// # Errors
-    /// The feature level is too low, or the name too long.
+    /// The name is too long.
     pub fn check_share(&self, group: &str) -> Result<(), Error> {
-        self.node.require_level(FeatureLevel::SHARE_GROUPS, "share groups")?;
         // Every node keeps the name in memory for each partition of the group.
         if group.len() > SHORT_NAME_BYTES_MAX {
             let expected = format!("1 to {SHORT_NAME_BYTES_MAX} bytes");

@@ -8,8 +8,7 @@ const NOT_ASSIGNED: &str = "a partition is not assigned to this member, or was r
                             the given epoch: commit offsets only for assigned partitions";
 
 const OTHER_PROTOCOL: &str = "the existing members use a different group protocol or assignment \
-                              strategy: use the same one, or a different group (Kafka consumers \
-                              can mix protocols from feature level 8)";
+                              strategy: use the same one, or a different group";
 
 /// Converts a coordinator's rejection into the error that the client receives.
 pub(crate) fn rejection_error(group: &str, rejection: GroupRejection) -> Error {

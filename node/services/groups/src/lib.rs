@@ -46,7 +46,7 @@ use std::sync::{Arc, Mutex};
 use kontiki_log::Log;
 use kontiki_shards::options::bounds;
 use kontiki_shards::{Error, Node, Tasks};
-use kontiki_state::catalog::{Cluster, FeatureLevel};
+use kontiki_state::catalog::Cluster;
 use kontiki_state::group;
 use kontiki_state::mutant::{self, Mutant};
 use kontiki_storage::id::{NodeId, ShardId};
@@ -128,14 +128,6 @@ impl Groups {
         if name.is_empty() || name.len() > bounds::GROUP_NAME_BYTES_MAX {
             let expected = format!("1 to {} bytes", bounds::GROUP_NAME_BYTES_MAX);
             return Err(Error::invalid("the length of the group name", name.len(), &expected));
-        }
-        if name.len() > group::SHORT_NAME_BYTES_MAX {
-            let feature = "a group name of more than 255 bytes";
-            self.node.validate_level(
-                FeatureLevel::LONG_GROUP_NAMES,
-                feature,
-                kontiki_shards::Code::INVALID_FIELD,
-            )?;
         }
         let shards =
             self.node.catalog.read(|catalog| catalog.cluster().map(Cluster::hashed_shards));

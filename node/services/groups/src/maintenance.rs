@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use kontiki_raft::Shard;
 use kontiki_shards::Error;
-use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::group::{Command, CommittedOffset, OFFSETS_MAX, Reply, TopicPartition, read};
 use kontiki_storage::id::ShardId;
 use tokio::time::Instant;
@@ -77,7 +76,10 @@ async fn scan(groups: &Arc<Groups>, shard: &Shard) -> Result<(), Error> {
                 && !committed.iter().any(|(at, _)| is_in_grace(groups, at))
                 && read::pending(view.as_ref(), space, &name, None)?.is_empty();
             let command = match is_expired {
-                true => Some(expire_command(groups, name.clone(), head.version, used_ms)),
+                // A transaction may stage offsets before this is applied. `Delete` would drop them.
+                true => {
+                    Some(Command::Expire { group: name.clone(), version: head.version, used_ms })
+                }
                 false => cleanup_command(groups, name.clone(), head.version, &committed),
             };
             if head.members > 0 {
@@ -116,16 +118,6 @@ fn is_in_grace(groups: &Groups, at: &TopicPartition) -> bool {
         Some(topic) => topic.overrides.grace.is_some_and(|grace| now_ms < grace.until_ms),
         None => at.topic >= catalog.next_topic(),
     })
-}
-
-/// Returns the command that deletes a group which was last used at `used_ms`.
-fn expire_command(groups: &Groups, group: String, version: u64, used_ms: i64) -> Command {
-    // A transaction may stage offsets before the command is applied. `Delete` would drop them.
-    if groups.node.feature_level() >= FeatureLevel::TRANSACTIONS {
-        Command::Expire { group, version, used_ms }
-    } else {
-        Command::Delete { group, version }
-    }
 }
 
 /// Returns the command that deletes a group's offsets in deleted topics, if it has any.

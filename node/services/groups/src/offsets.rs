@@ -8,7 +8,6 @@ use futures_util::future::BoxFuture;
 use kontiki_log::offsets::{Backlog, FoundOffset, OffsetSpec, Query, Unread};
 use kontiki_shards::options::bounds;
 use kontiki_shards::{Code, Error, Kind, NameFilter, Routing, boxed};
-use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::group::{CommittedOffset, OFFSETS_MAX, PartitionCommit};
 use kontiki_storage::id::{ShardId, TopicId};
 use tokio::time::{Instant, timeout_at};
@@ -297,7 +296,7 @@ impl Groups {
     ///
     /// # Errors
     /// The group does not exist, or its coordinator is unavailable. The group has members that are
-    /// not consumers, or any members below feature level 8.
+    /// not consumers.
     #[boxed]
     pub async fn delete_unsubscribed_offsets(
         &self,
@@ -305,9 +304,6 @@ impl Groups {
         partitions: Vec<(String, u32)>,
         routing: Routing,
     ) -> Result<Vec<Result<(), Error>>, Error> {
-        if self.node.feature_level() < FeatureLevel::MIXED_GROUPS {
-            return self.delete_offsets(group, partitions, routing).await;
-        }
         let resolved = self.locate_partitions(&partitions);
         let existing: Vec<TopicPartition> = resolved.iter().flatten().copied().collect();
         let mut subscribed = Partitions::default();

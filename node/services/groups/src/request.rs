@@ -53,7 +53,7 @@ pub(crate) enum GroupOperation {
     /// Lists up to this many groups of the shard.
     #[n(5)]
     List(#[n(0)] u32),
-    /// Checks that a transaction may commit offsets for these partitions. Needs feature level 8.
+    /// Checks that a transaction may commit offsets for these partitions.
     #[n(6)]
     Validate {
         #[n(0)]
@@ -64,15 +64,14 @@ pub(crate) enum GroupOperation {
         #[n(2)]
         is_unit: bool,
     },
-    /// Like `Committed`, and also finds pending offsets. Needs feature level 8.
+    /// Like `Committed`, and also finds pending offsets.
     #[n(7)]
     Stable(#[n(0)] Option<Vec<TopicPartition>>),
     /// Deletes the committed offsets of these partitions, except in topics that a member subscribes
-    /// to. The response lists the exceptions. Needs feature level 8.
+    /// to. The response lists the exceptions.
     #[n(8)]
     DeleteUnsubscribed(#[n(0)] Vec<TopicPartition>),
-    /// Describes a share group, and first creates it if no group has the name. Needs feature level
-    /// 10.
+    /// Describes a share group, and first creates it if no group has the name.
     #[n(9)]
     EnsureShare,
 }

@@ -12,7 +12,6 @@ use kontiki_raft::Shard;
 use kontiki_shards::leader_read::ReadContext;
 use kontiki_shards::options::GroupOptions;
 use kontiki_shards::{Code, Error, Kind, is_ready_leader};
-use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::catalog::configs::{HEARTBEAT_INTERVAL, SESSION_TIMEOUT, share};
 use kontiki_state::group::{Command, PartitionCommit, Reply, SaveGroup, TopicPartition, read};
 use kontiki_storage::View;
@@ -405,7 +404,6 @@ impl GroupTask {
             topics: &topics,
             new_name: &|| node.random_name(),
             random: &|| node.random().first_chunk().map_or(0, |bytes| u32::from_be_bytes(*bytes)),
-            allows_mixed_groups: node.feature_level() >= FeatureLevel::MIXED_GROUPS,
         };
         for QueuedRequest { operation, response, .. } in batch.drain(..) {
             let is_share = self.coordinator.is_share();
@@ -539,7 +537,6 @@ impl GroupTask {
 
     async fn save(&mut self, saved: StoredGroup) -> Result<(), Error> {
         let node = &self.groups.node;
-        node.require_level(FeatureLevel::GROUPS, "consumer groups")?;
         let StoredGroup { kind, epoch, members, protocol, state } = saved;
         let limit = node.options.groups.members_bytes_max;
         if state.len() > limit {

@@ -5,7 +5,6 @@
 use std::collections::BTreeSet;
 
 use kontiki_shards::{Code, Error, Kind, Routing, boxed};
-use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::group::OFFSETS_MAX;
 
 use crate::Groups;
@@ -18,8 +17,7 @@ impl Groups {
     /// new. Membership is checked only if `by` names a member or an epoch.
     ///
     /// # Errors
-    /// There are too many offsets, the feature level is too low, or the coordinator rejects the
-    /// committer or is unavailable.
+    /// There are too many offsets, or the coordinator rejects the committer or is unavailable.
     #[boxed]
     pub async fn validate_transactional(
         &self,
@@ -53,7 +51,6 @@ impl Groups {
     ) -> Result<ValidatedOffsets, Error> {
         let shard = self.shard_of(group)?;
         self.node.ensure_current_catalog(self.node.default_deadline()).await?;
-        self.node.require_level(FeatureLevel::TRANSACTIONS, "transactions")?;
         let offsets = self.resolve_offsets(offsets)?;
         let partitions = offsets.iter().flatten().map(|one| one.topic_partition).collect();
         let request = Validate(by, partitions, is_unit);
@@ -74,7 +71,7 @@ impl Groups {
         wanted: Option<Vec<(String, u32)>>,
         routing: Routing,
     ) -> Result<Vec<(Position, bool)>, Error> {
-        // An outdated catalog would hide new topics, and a raised feature level.
+        // An outdated catalog would hide new topics.
         self.node.ensure_current_catalog(self.node.default_deadline()).await?;
         let Some(wanted) = wanted else {
             return Ok(self.all_positions(self.read_stable(group, None, routing).await?));
@@ -150,12 +147,6 @@ impl Groups {
         wanted: Option<Vec<TopicPartition>>,
         routing: Routing,
     ) -> Result<StoredOffsets, Error> {
-        // Below this level nothing is pending, and the leader may not know the operation.
-        if self.node.feature_level() < FeatureLevel::TRANSACTIONS {
-            let committed =
-                self.read_committed(group, wanted, routing).await?.into_iter().collect();
-            return Ok(StoredOffsets { committed, ..StoredOffsets::default() });
-        }
         self.call_leader(group, GetStable(wanted), routing).await
     }
 }

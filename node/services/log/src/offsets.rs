@@ -36,7 +36,7 @@ pub enum OffsetSpec {
     /// append time. Compaction may have removed the record at that offset.
     Offset(u64),
     /// The offset from which a reader gets `records` records below `offset`, or the log start if
-    /// there are fewer. A leader of an earlier release only subtracts, even below the log start.
+    /// there are fewer.
     Before {
         /// The offset to count back from.
         offset: u64,
@@ -93,18 +93,12 @@ pub struct FoundOffset {
 
 impl FoundOffset {
     fn new(at: OffsetSpec, found: wire::Found) -> Self {
-        let wire::Found { mut offset, timestamp_ms, leader_epoch, last_stable_offset, counted } =
-            found;
-        let mut backlog = Backlog::default();
-        // A leader of an earlier release does not count, so each offset stands for a record.
-        if let OffsetSpec::Count { to, .. } = at {
-            let offsets = offset.take().map_or(0, |first| to.saturating_sub(first));
-            let (records, busy_us) = counted.map_or((offsets, 0), |it| (it.records, it.busy_us));
-            let busy = Duration::from_micros(busy_us.into());
-            backlog = Backlog { records, oldest_ms: timestamp_ms, busy };
-        } else if let (OffsetSpec::Before { offset: end, records, .. }, None) = (at, counted) {
-            offset = Some(end.saturating_sub(records));
-        }
+        let wire::Found { offset, timestamp_ms, leader_epoch, last_stable_offset, counted } = found;
+        let backlog = counted.map_or_else(Backlog::default, |it| Backlog {
+            records: it.records,
+            oldest_ms: timestamp_ms,
+            busy: Duration::from_micros(it.busy_us.into()),
+        });
         let offset = offset.map(|offset| (offset, timestamp_ms));
         let found = Self { offset, leader_epoch, last_stable_offset, backlog };
         if at == OffsetSpec::LastStable { found.read_committed(at) } else { found }
@@ -255,31 +249,5 @@ impl From<OffsetSpec> for wire::OffsetSpec {
             }
             OffsetSpec::Count { from, to } => Self::Offset(from, Some(Counting::UpTo(to))),
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn offsets_stand_for_records_if_the_leader_does_not_count() {
-        let found = |at, offset: Option<u64>| {
-            let (timestamp_ms, last_stable_offset) = (offset.map(|_| 77), None);
-            let released = wire::Found {
-                offset,
-                timestamp_ms,
-                leader_epoch: 1,
-                last_stable_offset,
-                counted: None,
-            };
-            FoundOffset::new(at, released)
-        };
-        let count = OffsetSpec::Count { from: 2, to: 9 };
-        let Backlog { records, oldest_ms, .. } = found(count, Some(4)).backlog;
-        assert_eq!((records, oldest_ms), (5, Some(77)));
-        assert_eq!(found(count, None).backlog, Backlog::default());
-        let before = OffsetSpec::Before { offset: 9, records: 2, isolation: Isolation::Filtered };
-        assert_eq!(found(before, None).offset, Some((7, None)));
     }
 }

@@ -22,7 +22,6 @@ use kontiki_shards::options::bounds;
 use kontiki_shards::{
     Admission, Error, PartitionLocation, ProposeOptions, Retries, Routing, Share, ShutdownGuard,
 };
-use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::partition::{self, Append, BatchAppendReply, BatchHeader};
 use kontiki_state::settings::TimestampType;
 use kontiki_state::shard::{self};
@@ -305,8 +304,7 @@ impl Log {
     ) -> PendingAppend {
         let append =
             Append { partition: location.partition, payload: 0, header, leader_term: None };
-        let resumes = semantics == Semantics::KafkaResuming
-            && self.node.supports(FeatureLevel::RESUMING_PRODUCERS);
+        let resumes = semantics == Semantics::KafkaResuming;
         self.count_produced(topic, &header);
         // Batches of idempotent producers are deduplicated, so they are safe to retry.
         let retries = if header.producer.is_some() { Retries::Safe } else { Retries::Unsafe };

@@ -31,16 +31,12 @@ impl Topics {
     ) -> Result<BTreeMap<String, String>, Error> {
         let deadline = self.node.default_deadline();
         let mut set = Overrides { kafka_configs, ..settings::parse_changes(&set)? };
-        let mut reset = settings::parse_names(&reset)?;
+        let reset = settings::parse_names(&reset)?;
         let inspect = |topic: &Topic| {
             let is_topic = require_topic(topic, "use AlterQueue (kontiki queue alter)");
             is_topic.map(|()| (topic.topic, topic.overrides.clone()))
         };
         let (id, mut overrides) = self.node.with_current_topic(topic, deadline, inspect).await??;
-        let level = self.node.feature_level();
-        set.check_level(level)?;
-        // Older releases cannot decode the name of a newer setting, and no topic has it set yet.
-        reset.retain(|name| name.level() <= level);
         if reset.contains(&SettingName::RetentionMs) {
             set.retention_ms = set.retention_ms.or(overrides.retention_after_reset());
         }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use kontiki_raft::Shard;
 use kontiki_shards::{Node, check_corruption, is_ready_leader};
-use kontiki_state::catalog::{Catalog, FeatureLevel};
+use kontiki_state::catalog::Catalog;
 use kontiki_state::partition::{Command, Phase, Reply, read};
 use kontiki_storage::Error;
 use kontiki_storage::id::PartitionId;
@@ -81,9 +81,6 @@ pub(crate) async fn run(node: &Arc<Node>) {
     loop {
         let earlier = &node.catalog.read(PartitionSnapshot::of);
         tokio::time::sleep(ORIGIN_GRACE).await;
-        if !node.supports(FeatureLevel::DELETED_CLEANUP) {
-            continue;
-        }
         node.for_each_led_shard(|shard| async move {
             remove_origins(node, &shard, false, earlier).await;
             remove_origins(node, &shard, true, earlier).await;

@@ -2,7 +2,7 @@
 
 use kontiki_shards::{Code, Error, Kind, RetryOutcome, RetryPolicy, boxed};
 use kontiki_state::catalog::{
-    Command, CreateTopic, FeatureLevel, PartitionPlacement, Reply, RequestId, Topic, validate_new,
+    Command, CreateTopic, PartitionPlacement, Reply, RequestId, Topic, validate_new,
 };
 use kontiki_state::queue::QueueSettings;
 use kontiki_state::rejection::TopicNameFault;
@@ -110,7 +110,7 @@ impl Topics {
     /// Returns the command that creates a topic on the shards that `locator` prefers.
     fn creation(&self, create: CreateTopic, locator: Locator) -> Command {
         let node = &self.node;
-        if locator == Locator::Balanced || node.feature_level() < FeatureLevel::PREFERRED_SHARDS {
+        if locator == Locator::Balanced {
             return Command::CreateTopic(create);
         }
         let mut preferred: Vec<ShardId> =
@@ -127,29 +127,13 @@ impl Topics {
         let mut overrides = settings::parse(&create.settings)?;
         if let Some(kafka_configs) = kafka_configs {
             // Set whatever the cleanup policy is, because the policy can change later.
-            let has_level = self.node.feature_level() >= FeatureLevel::KAFKA_TOPIC_SETTINGS;
-            let compaction_spares_recent = has_level.then_some(true);
+            let compaction_spares_recent = Some(true);
             let kafka = Overrides { kafka_configs, compaction_spares_recent, ..Default::default() };
             overrides.set(&kafka);
         } else if create.queue.is_none() {
             overrides.keep_by_default(self.node.feature_level());
         }
         Ok(overrides)
-    }
-
-    /// Checks that the cluster's feature level supports these settings.
-    async fn require_level(&self, overrides: &Overrides, deadline: Instant) -> Result<(), Error> {
-        let node = &self.node;
-        let check_level = || node.check_level(|level| overrides.check_level(level));
-        if let Err(error) = check_level() {
-            if error.code == Code::NOT_READY {
-                return Err(error);
-            }
-            // This node's copy of the catalog may be outdated.
-            node.catalog_barrier(deadline).await?;
-            check_level()?;
-        }
-        Ok(())
     }
 
     /// Refuses a new topic with the name of an internal one. Earlier releases have created some.
@@ -172,16 +156,13 @@ impl Topics {
     ) -> Result<(u64, u32), Error> {
         let node = &self.node;
         let entity = Entity::new(create.queue.is_some());
-        node.check_level(|level| {
-            validate_new(&create.topic, create.queue.as_ref(), level)
-                .map_err(|rejection| entity.relabel(rejection.into()))
-        })?;
+        validate_new(&create.topic, create.queue.as_ref(), node.feature_level())
+            .map_err(|rejection| entity.relabel(rejection.into()))?;
         self.check_not_internal(&create)?;
         let partitions = create.partitions.max(1);
         let deadline = node.default_deadline();
         let request = RequestId(node.random());
         let overrides = Overrides { mirror, ..self.initial_overrides(&create, kafka_configs)? };
-        self.require_level(&overrides, deadline).await?;
         let command = CreateTopic {
             name: create.topic.clone(),
             partitions,
@@ -345,7 +326,7 @@ impl Topics {
         deadline: Instant,
     ) -> Result<(), Error> {
         let PartitionPlan { topic, partitions, settings, settings_version, queue } = plan;
-        let (entity, level) = (Entity::new(queue.is_some()), self.node.shard_level());
+        let (entity, level) = (Entity::new(queue.is_some()), Some(self.node.feature_level()));
         let command = |at: PartitionPlacement| partition::Command::CreatePartition {
             partition: at.partition,
             topic,

@@ -11,7 +11,7 @@ use std::time::Duration;
 use kontiki_raft::Shard;
 use kontiki_shards::Node;
 use kontiki_shards::leader_read::ReadContext;
-use kontiki_state::catalog::{Cluster, FeatureLevel};
+use kontiki_state::catalog::Cluster;
 use kontiki_state::mutant::{self, Mutant};
 use kontiki_state::partition::{Command, Phase, read};
 use kontiki_state::queue::read as rows;
@@ -23,15 +23,14 @@ use tokio::time::Instant;
 /// Time for a leader to confirm its term, in addition to two round trips.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Returns the command that deletes a partition. If the cluster's feature level supports it, a
-/// deleted queue first finishes moving messages (such as dead letters) to other queues.
+/// Returns the command that deletes a partition. A deleted queue first finishes moving messages
+/// (such as dead letters) to other queues.
 pub(crate) fn command(node: &Node, partition: PartitionId) -> Command {
     let limit = node.options.timers.purge_rows;
-    if node.supports(FeatureLevel::DRAINING) && !mutant::is(Mutant::QueueDeleteDropsOutbox) {
-        Command::DrainPartition { partition, limit }
-    } else {
-        Command::DeletePartition { partition, limit }
+    if mutant::is(Mutant::QueueDeleteDropsOutbox) {
+        return Command::DeletePartition { partition, limit };
     }
+    Command::DrainPartition { partition, limit }
 }
 
 /// The next step in removing a deleted partition, which may still have messages to move to other

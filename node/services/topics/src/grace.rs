@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use kontiki_shards::leader_read::{ReadContext, ReadOutput};
 use kontiki_shards::wire::{Response, call};
 use kontiki_shards::{Error, Kind, Node, boxed};
-use kontiki_state::catalog::{Catalog, Command, FeatureLevel, Topic};
+use kontiki_state::catalog::{Catalog, Command, Topic};
 use kontiki_state::grace::{self, Grace, GraceChange, Limit, PERIOD_MS};
 use kontiki_storage::id::{PartitionId, ShardId};
 
@@ -66,7 +66,7 @@ impl Topics {
     /// Returns the first periods whose names follow `after`.
     ///
     /// # Errors
-    /// The feature level is too low, or a shard is unavailable.
+    /// A shard is unavailable.
     #[boxed]
     pub async fn describe_grace(
         &self,
@@ -75,7 +75,6 @@ impl Topics {
     ) -> Result<GracePage, Error> {
         let node = &self.node;
         node.catalog_barrier(node.default_deadline()).await?;
-        node.require_level(FeatureLevel::GRACE, "a grace period")?;
         let now_ms = node.time_ms();
         let (mut found, has_more) = self.list("", after, PAGE_MAX, |topic| {
             let period = period(topic, now_ms).filter(|_| visible.allows(topic))?;
@@ -130,13 +129,12 @@ impl Topics {
     /// Changes grace periods in the catalog, from where they reach the partitions. Idempotent.
     ///
     /// # Errors
-    /// The name is unknown or of another kind, a queue that should deliver has no period, the
-    /// feature level is too low, or the catalog is unavailable.
+    /// The name is unknown or of another kind, a queue that should deliver has no period, or the
+    /// catalog is unavailable.
     #[boxed]
     pub async fn change_grace(&self, request: GraceRequest<'_>) -> Result<(), Error> {
         let (node, deadline) = (&self.node, self.node.default_deadline());
         node.catalog_barrier(deadline).await?;
-        node.require_level(FeatureLevel::GRACE, "a grace period")?;
         let (named, change) = match request {
             GraceRequest::EndAll => (None, GraceChange::End),
             GraceRequest::EndTopic(name) => (Some((name, false)), GraceChange::End),

@@ -2,7 +2,7 @@
 
 use kontiki_shards::{Code, Error, Kind, NameFilter, boxed};
 use kontiki_state::Rejection;
-use kontiki_state::catalog::{AlterTopic, FeatureLevel, Topic};
+use kontiki_state::catalog::{AlterTopic, Topic};
 use kontiki_state::grace::Grace;
 use kontiki_state::settings::{Cutover, KafkaConfigs, MirrorOf, Overrides};
 use kontiki_storage::id::TopicId;
@@ -46,8 +46,8 @@ impl Topics {
     /// Creates a mirror, or updates its partitions and settings.
     ///
     /// # Errors
-    /// The topic exists and is not a mirror of the source, the feature level is too low, a setting
-    /// is invalid, or the catalog is unavailable.
+    /// The topic exists and is not a mirror of the source, a setting is invalid, or the catalog is
+    /// unavailable.
     #[boxed]
     pub async fn sync_mirror(&self, spec: MirrorSpec) -> Result<(), Error> {
         let MirrorSpec { topic: new, source, reset, mut kafka_configs } = spec;
@@ -60,7 +60,6 @@ impl Topics {
         let found = self.node.with_current_topic(&new.topic, deadline, inspect).await;
         let (topic, partitions, version) = match found {
             Err(error) if error.kind == Kind::NotFound => {
-                self.node.require_level(FeatureLevel::MIRRORS, "a mirror")?;
                 kafka_configs.retain(|_, value| value.is_some());
                 let mirror = Some(MirrorOf { source, ..MirrorOf::default() });
                 let create = self.create(new, Some(kafka_configs), mirror, Locator::Balanced);
@@ -88,7 +87,7 @@ impl Topics {
     /// Returns the first mirrors whose names follow `after`, whether more follow, and the time.
     ///
     /// # Errors
-    /// The catalog is unavailable, or the feature level is too low.
+    /// The catalog is unavailable.
     #[boxed]
     pub async fn list_mirrors(
         &self,
@@ -97,7 +96,6 @@ impl Topics {
         visible: &NameFilter,
     ) -> Result<(Vec<Mirror>, bool, i64), Error> {
         self.node.catalog_barrier(self.node.default_deadline()).await?;
-        self.node.require_level(FeatureLevel::MIRRORS, "a mirror")?;
         let mirror = |it: &Topic| {
             let of = it.overrides.mirror.clone().filter(|_| it.is_active() && *it.name > *after)?;
             Some(Mirror {
@@ -140,9 +138,9 @@ impl Topics {
             let detail = format!("topic {name} is not a mirror, so it needs no promotion");
             return Err(Error::new(Kind::Conflict, Code::NOT_A_MIRROR, detail));
         };
-        let cutover = cutover.filter(|_| self.node.supports(FeatureLevel::CUTOVERS)).map(Box::new);
+        let cutover = cutover.map(Box::new);
         let mirror = Some(MirrorOf { is_promoted: true, cutover, ..MirrorOf::default() });
-        let grace = self.node.grace_until_ms().map(Grace::until);
+        let grace = Some(Grace::until(self.node.grace_until_ms()));
         let alter = AlterTopic {
             topic,
             set: Overrides { mirror, grace, ..Overrides::default() },

@@ -72,7 +72,7 @@ impl Reconciler {
         let term = |shard: &Shard| (shard.id(), shard.role().term);
         let terms: BTreeMap<ShardId, u64> = shards.iter().map(term).collect();
         let now = Instant::now();
-        let level = node.shard_level();
+        let level = Some(node.feature_level());
         if self.next_full_scan.is_none_or(|at| at <= now) || self.level != level {
             self.level = level;
             self.next_full_scan = Some(now + FULL_SCAN_INTERVAL);
@@ -110,8 +110,7 @@ impl Reconciler {
             }
             settled &= self.reconcile_shard(node, shard, drains, &items).await;
             let floor = self.first_missing(shard.id(), &items).unwrap_or(next_partition);
-            if node.supports(FeatureLevel::DELETED_CLEANUP)
-                && !self.without_markers.contains(&shard.id())
+            if !self.without_markers.contains(&shard.id())
                 && cleanup::remove_markers(node, shard, floor).await
                 && floor == next_partition
             {
@@ -188,7 +187,7 @@ fn is_moving(node: &Node, partition: PartitionId) -> bool {
 
 /// Raises a shard to the cluster's feature level. Returns whether the shard is at that level.
 async fn raise_feature_level(node: &Arc<Node>, shard: &Shard) -> bool {
-    let Some(level) = node.shard_level() else { return true };
+    let level = node.feature_level();
     let (view, space) = shard.view();
     let known = read::level(view.as_ref(), space);
     drop(view);
@@ -308,7 +307,7 @@ async fn create_or_update(
             settings,
             settings_version,
             queue,
-            level: node.shard_level(),
+            level: Some(node.feature_level()),
         },
     };
     node.call_partitions_default(shard.id(), command).await.map(|_| true)

@@ -1,7 +1,7 @@
 //! Delays the automatic creation of a topic after its creation with settings was refused.
 
 use kontiki_shards::{Code, Error, Kind, RetryPolicy, boxed};
-use kontiki_state::catalog::{Command, FeatureLevel, validate_new};
+use kontiki_state::catalog::{Command, validate_new};
 
 use crate::Topics;
 
@@ -13,16 +13,8 @@ impl Topics {
     /// The catalog is unavailable.
     #[boxed]
     pub async fn delay_auto_creation(&self, topic: &str) -> Result<(), Error> {
-        let (node, level) = (&self.node, self.node.feature_level());
-        if validate_new(topic, None, level).is_err() {
-            return Ok(());
-        }
-        if level < FeatureLevel::KAFKA_TOPIC_SETTINGS {
-            tracing::warn!(
-                topic,
-                "refused to create a topic; below feature level 9, a client can still create it \
-                 automatically with the default settings"
-            );
+        let node = &self.node;
+        if validate_new(topic, None, node.feature_level()).is_err() {
             return Ok(());
         }
         let command = Command::DelayAutoCreation(topic.to_owned());

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt as _};
 use kontiki_raft::Shard;
-use kontiki_state::catalog::{Catalog, FeatureLevel, Topic};
+use kontiki_state::catalog::{Catalog, Topic};
 use kontiki_state::partition::{self, PartitionState, read};
 use kontiki_storage::id::{Offset, PartitionId, ShardId};
 use prometheus_client::metrics::counter::Counter;
@@ -24,9 +24,6 @@ use crate::CONCURRENT_PROPOSALS;
 
 /// Every partition that this node leads has its retention checked at least this often.
 const SWEEP_DURATION_MAX: Duration = Duration::from_secs(60);
-/// Interval between cleanups of old rows that mark partitions as deleted. Used only until the
-/// cluster reaches [`FeatureLevel::DELETED_CLEANUP`].
-const MARKER_CLEANUP_INTERVAL: Duration = Duration::from_secs(3_600);
 
 pub(crate) async fn run(node: &Arc<Node>, retained: &Counter) {
     let options = &node.options.timers;
@@ -34,7 +31,6 @@ pub(crate) async fn run(node: &Arc<Node>, retained: &Counter) {
     let expiry = Duration::from_millis(options.expiry_check_ms);
     let mut sweep = Sweep { retained: retained.clone(), ..Sweep::default() };
     let mut expire_at = Instant::now() + expiry;
-    let mut markers_at = Instant::now() + MARKER_CLEANUP_INTERVAL;
     loop {
         // One scan serves both retention and producer expiry, so run it at the shorter of their
         // intervals.
@@ -59,13 +55,8 @@ pub(crate) async fn run(node: &Arc<Node>, retained: &Counter) {
         }
         if Instant::now() >= expire_at {
             expire_at = Instant::now() + expiry;
-            let is_hour_over = Instant::now() >= markers_at;
-            if is_hour_over {
-                markers_at = Instant::now() + MARKER_CLEANUP_INTERVAL;
-            }
-            let has_markers = is_hour_over && !node.supports(FeatureLevel::DELETED_CLEANUP);
             for shard in shards.iter().filter(|shard| is_ready_leader(shard)) {
-                if sweep.take_due(node, shard) || has_markers {
+                if sweep.take_due(node, shard) {
                     expire(node, shard).await;
                 }
             }
@@ -190,7 +181,7 @@ impl Sweep {
     }
 }
 
-/// Removes a shard's idle producers, and old rows that mark partitions as deleted.
+/// Removes a shard's idle producers.
 async fn expire(node: &Node, shard: &Shard) {
     let limit = node.options.timers.expiry_producers;
     while is_ready_leader(shard) {

@@ -32,7 +32,7 @@ pub struct Pattern {
     /// The syntax of `text`.
     #[n(1)]
     pub syntax: PatternSyntax,
-    /// If set, the pattern matches only topics that this user may read. Needs feature level 8.
+    /// If set, the pattern matches only topics that this user may read.
     #[n(2)]
     pub reader: Option<Box<PatternUser>>,
 }
@@ -71,9 +71,6 @@ pub struct Environment<'a> {
     pub new_name: &'a dyn Fn() -> String,
     /// Generates a random number.
     pub random: &'a dyn Fn() -> u32,
-    /// Whether members of both protocols may share a group. Older releases cannot load such a
-    /// group.
-    pub allows_mixed_groups: bool,
 }
 
 /// Size limit and timeouts of a group.

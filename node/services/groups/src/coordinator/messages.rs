@@ -68,7 +68,7 @@ pub enum CoordinatorRequest {
     /// Checks that the group has no members, which administrative changes require.
     #[n(7)]
     CheckEmpty,
-    /// Finds those of these partitions whose topics a member subscribes to. Needs feature level 8.
+    /// Finds those of these partitions whose topics a member subscribes to.
     #[n(8)]
     FindSubscribed(#[n(0)] Partitions),
 }
@@ -227,7 +227,7 @@ pub struct Heartbeat {
     /// unchanged.
     #[n(10)]
     pub unchanged: Option<UnchangedPart>,
-    /// Whether the member belongs to a share group. Needs feature level 10.
+    /// Whether the member belongs to a share group.
     #[cbor(n(11), with = "kontiki_state::codec::unset", has_nil)]
     pub is_share: bool,
 }

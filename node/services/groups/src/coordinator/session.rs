@@ -10,7 +10,7 @@ use minicbor::{Decode, Encode};
 /// with a session of 6 s, each heartbeat would store the whole group twice.
 const SESSION_MS_MIN: u32 = 10_000;
 
-/// The stored part of a session that passed without a heartbeat. Older releases ignore it.
+/// The stored part of a session that passed without a heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct Silence {
     #[n(0)]

@@ -245,7 +245,7 @@ impl Members {
         context: &mut Context<'_>,
         request: &CoordinatorRequest,
     ) -> Result<(), GroupRejection> {
-        let (is_empty, may_mix) = (self.is_empty(), context.env.allows_mixed_groups);
+        let is_empty = self.is_empty();
         match (request, &mut *self) {
             (CoordinatorRequest::Join(_), Self::Empty | Self::Consumer(_)) if is_empty => {
                 *self = Self::Classic(ClassicGroup::default());
@@ -256,10 +256,7 @@ impl Members {
                 ConsumerGroup::check_settings(context, heartbeat)?;
                 *self = Self::Consumer(ConsumerGroup::default());
             }
-            // A mixed group proves the feature level, even if this node's catalog is behind.
-            (CoordinatorRequest::Join(_), Self::Consumer(group))
-                if group.has_grpc_members() || !(may_mix || group.has_classic_members()) =>
-            {
+            (CoordinatorRequest::Join(_), Self::Consumer(group)) if group.has_grpc_members() => {
                 return Err(GroupRejection::InconsistentProtocol);
             }
             (CoordinatorRequest::Heartbeat(heartbeat), Self::Consumer(group))
@@ -268,7 +265,7 @@ impl Members {
                 return Err(GroupRejection::InconsistentProtocol);
             }
             (CoordinatorRequest::Heartbeat(heartbeat), Self::Classic(group)) if !is_empty => {
-                if !may_mix || heartbeat.connection.is_some() {
+                if heartbeat.connection.is_some() {
                     return Err(GroupRejection::InconsistentProtocol);
                 }
                 let upgraded = Self::upgrade(context, group, heartbeat)?;

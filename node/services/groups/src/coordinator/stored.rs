@@ -70,7 +70,7 @@ pub(crate) struct StoredClassicMember {
     #[cbor(n(4), with = "minicbor::bytes")]
     pub(crate) assignment: Vec<u8>,
     /// The member epoch that it had when the group was converted from a consumer group. It is the
-    /// member's generation until the next one begins. Needs feature level 8.
+    /// member's generation until the next one begins.
     #[n(5)]
     pub(crate) generation: Option<u32>,
     #[n(6)]
@@ -124,7 +124,7 @@ pub(crate) struct StoredConsumerMember {
     /// fenced.
     #[n(12)]
     pub(crate) connection: u32,
-    /// The supported protocols of a member that uses the classic protocol. Needs feature level 8.
+    /// The supported protocols of a member that uses the classic protocol.
     #[n(13)]
     pub(crate) classic_protocols: Option<Vec<Protocol>>,
     #[n(14)]

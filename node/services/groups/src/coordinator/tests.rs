@@ -58,7 +58,6 @@ pub(crate) struct Group {
     pub(crate) saved: Option<StoredGroup>,
     /// Number of times that the group was stored.
     pub(crate) saves: usize,
-    pub(crate) allows_mixed_groups: bool,
     names: Cell<u32>,
     tokens: Token,
 }
@@ -74,7 +73,6 @@ impl Group {
             responses: BTreeMap::new(),
             saved: None,
             saves: 0,
-            allows_mixed_groups: true,
             names: Cell::new(0),
             tokens: 0,
         }
@@ -91,7 +89,6 @@ impl Group {
             topics: &self.topics,
             new_name: &new_name,
             random: &|| new_name().parse::<u32>().expect("a number") * 1_000,
-            allows_mixed_groups: self.allows_mixed_groups,
         };
         let done = act(&mut self.coordinator, &env);
         let step = self.coordinator.take_step();

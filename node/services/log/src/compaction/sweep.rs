@@ -8,7 +8,6 @@ use kontiki_records::{Batch, Decompressor, RecordRef, Retained};
 use kontiki_shards::batch::STORED_LIMITS;
 use kontiki_shards::{Code, Error};
 use kontiki_state::accounting;
-use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::mutant::{self, Mutant};
 use kontiki_state::partition::{Command, PartitionState, RemovedTombstones, read};
 use kontiki_storage::id::{Offset, ProducerId};
@@ -321,8 +320,7 @@ impl Sweep<'_> {
             }
         }
         let (partition, first_tombstone) = (replica.partition, kept.first_tombstone);
-        let is_stored = replica.node.supports(FeatureLevel::AWAITED_RECORDS);
-        let removed = Some(kept.expired).filter(|expired| is_stored && expired.count > 0);
+        let removed = Some(kept.expired).filter(|expired| expired.count > 0);
         let command =
             Command::FinishSweep { partition, end, clean_bytes, first_tombstone, removed };
         replica.propose(command, Vec::new()).await

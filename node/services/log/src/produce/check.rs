@@ -12,7 +12,6 @@ use kontiki_shards::options::{ProduceOptions, bounds};
 use kontiki_shards::validation::Validation;
 use kontiki_shards::validator::EXEMPT_HEADER;
 use kontiki_shards::{Code, Error, Kind, batch};
-use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::model_mutant::ModelMutant;
 use kontiki_state::partition;
 use kontiki_state::rejection::{Rejection, StoreOperation};
@@ -78,7 +77,7 @@ impl Log {
             }
         };
         let batch = oversized.map_or(batch, Err);
-        let batch = batch.and_then(|batch| self.check_codec(&batch, settings).map(|()| batch));
+        let batch = batch.and_then(|batch| check_mutant(&batch, settings).map(|()| batch));
         let batch = batch.map_err(|error| batch::explain_too_large(error, settings))?;
         let batch = match settings.timestamp_type {
             settings::TimestampType::Create => batch,
@@ -90,25 +89,6 @@ impl Log {
             oldest.apply(&mut header, settings);
         }
         Ok((header, batch))
-    }
-
-    /// Refuses a batch that is too large for its topic's codec, while shards accept no other codec.
-    fn check_codec(&self, batch: &Batch, settings: &Settings) -> Result<(), Error> {
-        if ModelMutant::CompressionRefusesSmallRecords.is_enabled()
-            && matches!(settings.compression, CompressionPolicy::Only(_))
-            && batch.bytes().len() < 256
-        {
-            return Err(Error::invalid("the size of a batch", batch.bytes().len(), "256 or more"));
-        }
-        if let CompressionPolicy::Only(required) = settings.compression
-            && batch.header().compression != batch::codec(required)
-            && !self.node.supports(FeatureLevel::KAFKA_TOPIC_SETTINGS)
-        {
-            let detail =
-                format!("record batch is too large with the topic's compression ({required})");
-            return Err(Error::new(Kind::Invalid, Code::BATCH_TOO_LARGE, detail));
-        }
-        Ok(())
     }
 
     /// Checks values against the schema of the topic `validated`, if any. Tombstones are exempt.
@@ -153,6 +133,17 @@ impl Log {
             it.finish(codec, producer)
         })
     }
+}
+
+/// Refuses small batches, as a deliberate bug that the model test must detect.
+fn check_mutant(batch: &Batch, settings: &Settings) -> Result<(), Error> {
+    if ModelMutant::CompressionRefusesSmallRecords.is_enabled()
+        && matches!(settings.compression, CompressionPolicy::Only(_))
+        && batch.bytes().len() < 256
+    {
+        return Err(Error::invalid("the size of a batch", batch.bytes().len(), "256 or more"));
+    }
+    Ok(())
 }
 
 /// The lowest timestamp in a batch; `None` if no record has one.

@@ -11,7 +11,6 @@ use futures_util::future::join_all;
 use kontiki_shards::leader_read::{RECHECK_INTERVAL, ReadContext, ReadOutput};
 use kontiki_shards::wire::{Response, call};
 use kontiki_shards::{Code, Error, Kind};
-use kontiki_state::catalog::FeatureLevel;
 use kontiki_storage::id::{ReplicaId, ShardId};
 use tokio::time::{Instant, timeout_at};
 
@@ -42,7 +41,7 @@ impl Log {
         lagging: LaggingReplicas<'_>,
     ) -> Result<Option<Requirement>, Error> {
         // 2 is at most a majority, except of a single replica, where Kafka caps the value too.
-        if replicas <= 2 || !self.node.supports(FeatureLevel::IN_SYNC_REPLICAS) {
+        if replicas <= 2 {
             return Ok(None);
         }
         let voters = self.node.catalog.read(|it| it.placement(shard).map(|at| at.voters.clone()));

@@ -3,7 +3,6 @@
 use kontiki_records::{BatchHeader, Compression, Limits, RecordRef};
 use kontiki_shards::options::ProduceOptions;
 use kontiki_shards::{Code, Error, Kind, batch};
-use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::rejection::{Policy, Rejection};
 use kontiki_state::settings::{MESSAGE_BYTES_MAX_MIN, Settings};
 use kontiki_storage::id::TopicId;
@@ -30,8 +29,6 @@ pub enum Semantics {
 /// Whether an idempotent producer can continue in a partition that has no state for it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Resumption {
-    /// The feature level is too low.
-    Unsupported,
     /// The partition has had one leader, so clients have sent all its batches to one node.
     SameLeader,
     /// An earlier batch may have been sent to another leader.
@@ -136,9 +133,6 @@ impl Log {
     /// does not know the partition's history, it reports a leader change.
     #[must_use]
     pub fn resumption(&self, topic: &str, partition: u32) -> Resumption {
-        if !self.node.supports(FeatureLevel::RESUMING_PRODUCERS) {
-            return Resumption::Unsupported;
-        }
         match self.has_had_one_leader(topic, partition) {
             Some(true) => Resumption::SameLeader,
             Some(false) | None => Resumption::LeaderChanged,

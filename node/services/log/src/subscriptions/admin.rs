@@ -10,8 +10,7 @@ use kontiki_shards::options::bounds;
 use kontiki_shards::wire::Size;
 use kontiki_shards::{Code, Error, NameFilter, RetryOutcome, RetryPolicy, boxed};
 use kontiki_state::catalog::{
-    Command, CreateSubscription, FeatureLevel, Feed, NodeState, Reply, RequestId, Start,
-    Subscription,
+    Command, CreateSubscription, Feed, NodeState, Reply, RequestId, Start, Subscription,
 };
 use kontiki_state::filter::{FilterText, PatternSyntax};
 use kontiki_state::{Rejection, partition, shard};
@@ -127,7 +126,7 @@ impl Log {
     }
 
     /// Like [`create_subscription`](Self::create_subscription), but creates a feed if `feed` is
-    /// set. The caller must check the feature level then.
+    /// set.
     ///
     /// # Errors
     /// As [`create_subscription`](Self::create_subscription).
@@ -214,9 +213,7 @@ impl Log {
     pub async fn delete_subscription(self: &Arc<Self>, name: &str) -> Result<(), Error> {
         let command = Command::DeleteSubscription { name: name.to_owned() };
         let deadline = self.node.default_deadline();
-        if self.node.supports(FeatureLevel::EVENTS) {
-            self.node.ensure_current_catalog(deadline).await?;
-        }
+        self.node.ensure_current_catalog(deadline).await?;
         let feed = self.node.catalog.read(|catalog| {
             catalog.subscription_named(name).filter(|row| row.feed.is_some()).cloned()
         });
@@ -356,10 +353,7 @@ impl Log {
         };
         let mut lag: Vec<Lag> = parts.all.iter().map(one).collect();
         lag.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
-        // Below this level each offset has a record, and a leader may reject the query.
-        if self.node.supports(FeatureLevel::TRANSACTIONS) {
-            self.count_records(&mut lag, deadline).await;
-        }
+        self.count_records(&mut lag, deadline).await;
         lag
     }
 

@@ -64,7 +64,7 @@ impl Attachment {
     }
 
     /// Returns this consumer's fencing token: a number that increases with each new consumer of the
-    /// subscription. It is 0 if the catalog leader runs an older release.
+    /// subscription.
     pub(super) fn generation(&self) -> u64 {
         self.generation
     }

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use kontiki_shards::Error;
 use kontiki_shards::wire::{Positions, call};
-use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::partition::{Command, CommitPosition, ExpiredRange, POSITIONS_MAX};
 use kontiki_storage::id::{Offset, PartitionId, ShardId, SubscriptionId};
 use tokio::time::Instant;
@@ -47,7 +46,6 @@ pub(super) async fn commit(
 ) -> Result<(), Error> {
     let Committer { subscription, generation, reset } = committer;
     let first_new = log.node.catalog.read(|it| Some(it.subscription(subscription)?.next_partition));
-    let names_skipped = log.node.supports(FeatureLevel::AWAITED_RECORDS);
     let request = |shard, chunk: Vec<(PartitionId, Progress)>| async move {
         let commits = chunk.iter().map(|(partition, (offset, skipped))| CommitPosition {
             partition: *partition,
@@ -56,7 +54,7 @@ pub(super) async fn commit(
             reset,
             generation,
             is_newer: first_new.is_some_and(|first| *partition >= first),
-            skipped: skipped.filter(|_| names_skipped),
+            skipped: *skipped,
         });
         let command = Command::CommitPositions(commits.collect());
         log.node.propose_to_partition(shard, command, deadline).await?;

@@ -52,7 +52,7 @@ fn with_topics(names: &[&str]) -> ShardMachine {
         nodes: vec![spec],
         catalog_nodes: vec![NodeId(1)],
         limits: Limits::default(),
-        feature_level: FeatureLevel(1),
+        feature_level: FeatureLevel::FLOOR,
     };
     apply(&mut machine, &engine, Command::InitCluster(init));
     for (at, name) in names.iter().enumerate() {

@@ -9,7 +9,7 @@ use kontiki_shards::wire::call;
 use kontiki_shards::{Code, Error, Kind, RetryPolicy, boxed};
 use kontiki_state::Rejection;
 use kontiki_state::catalog::{
-    Catalog, Command, FeatureLevel, MoveCommand, MoveOutcome, PARTITION_MOVES_MAX, PartitionMove,
+    Catalog, Command, MoveCommand, MoveOutcome, PARTITION_MOVES_MAX, PartitionMove,
     PartitionPlacement, Reply, Topic,
 };
 use kontiki_storage::id::{NodeId, PartitionId, ShardId};
@@ -157,7 +157,7 @@ impl Topics {
     ///
     /// # Errors
     /// The partition or the target does not exist, another move is unfinished, the target lacks the
-    /// space, the feature level is too low, or the source or the catalog is unavailable.
+    /// space, or the source or the catalog is unavailable.
     #[boxed]
     pub async fn move_partition(
         &self,
@@ -166,7 +166,6 @@ impl Topics {
     ) -> Result<Option<MoveReport>, Error> {
         let MoveRequest { topic, partition, shard, dry_run } = request;
         let at = self.placements(topic, Some(*partition)).await?[0];
-        self.node.require_level(FeatureLevel::PARTITION_MOVES, "moving partitions")?;
         if let Some(shard) = shard {
             self.node.catalog.read(|catalog| check_target(catalog, *shard))?;
         }
@@ -263,7 +262,7 @@ impl Topics {
     /// Starts the moves that distribute the partitions evenly over the shards.
     ///
     /// # Errors
-    /// The feature level is too low, or the catalog is unavailable. Some moves may have started.
+    /// The catalog is unavailable. Some moves may have started.
     #[boxed]
     pub async fn rebalance_partitions(
         &self,
@@ -271,7 +270,6 @@ impl Topics {
         dry_run: bool,
     ) -> Result<PartitionRebalance, Error> {
         self.node.catalog_barrier(self.node.default_deadline()).await?;
-        self.node.require_level(FeatureLevel::PARTITION_MOVES, "moving partitions")?;
         let (survey, ids) = Box::pin(self.survey(capacity, |_, _| true)).await;
         let plan = plan::rebalance(&survey);
         let mut result = self.node.catalog.read(|catalog| {

@@ -7,7 +7,7 @@ use kontiki_raft::Shard;
 use kontiki_shards::leader_read::ReadContext;
 use kontiki_shards::{Code, Error, Node, Routing};
 use kontiki_state::Rejection;
-use kontiki_state::catalog::{FeatureLevel, MoveCommand, MoveOutcome, PartitionMove};
+use kontiki_state::catalog::{MoveCommand, MoveOutcome, PartitionMove};
 use kontiki_state::mutant::{self, Mutant};
 use kontiki_state::partition::moves::{self, Prepare, Stage, Step};
 use kontiki_state::partition::{PartitionState, Reply, read};
@@ -83,7 +83,6 @@ impl<'a> Source<'a> {
     async fn can_resume_after(&self, error: &Error) -> bool {
         error.is_retryable()
             && ![Code::DISK_FULL, Code::BATCH_DAMAGED].contains(&error.code)
-            && self.read(read::level).await.is_ok_and(|it| it >= FeatureLevel::RESUMABLE_MOVES)
             && self.state().await.is_ok_and(|state| state.is_live())
     }
 
@@ -116,8 +115,7 @@ impl<'a> Source<'a> {
             return Err(conflict("the leader epoch would exceed Kafka's limit"));
         }
         let (level, limit) = (self.read(read::level).await?, self.node.options.timers.purge_rows);
-        let is_resumed = level >= FeatureLevel::RESUMABLE_MOVES
-            && earlier.is_some_and(|state| state.move_stage().is_some());
+        let is_resumed = earlier.is_some_and(|state| state.move_stage().is_some());
         let open = match is_resumed {
             true => Step::Resume { attempt, level, limit },
             false => Step::Open { attempt, level, limit },

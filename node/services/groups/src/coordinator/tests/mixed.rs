@@ -115,17 +115,11 @@ fn rejected_member_does_not_disturb_a_classic_group() {
     let (mut group, [old]) = stable([Client::new(Kind::Eager)]);
     let join = Client::new(Kind::Consumer).consumer_heartbeat();
     let assignor = Some("other".to_owned());
-    for (heartbeat, is_allowed, expected) in [
-        (join.clone(), false, GroupRejection::InconsistentProtocol),
-        (
-            Heartbeat { connection: Some(0), ..join.clone() },
-            true,
-            GroupRejection::InconsistentProtocol,
-        ),
-        (Heartbeat { assignor, ..join.clone() }, true, GroupRejection::UnknownAssignor),
-        (Heartbeat { epoch: 3, ..join }, true, GroupRejection::UnknownMember),
+    for (heartbeat, expected) in [
+        (Heartbeat { connection: Some(0), ..join.clone() }, GroupRejection::InconsistentProtocol),
+        (Heartbeat { assignor, ..join.clone() }, GroupRejection::UnknownAssignor),
+        (Heartbeat { epoch: 3, ..join }, GroupRejection::UnknownMember),
     ] {
-        group.allows_mixed_groups = is_allowed;
         assert_eq!(group.call(CoordinatorRequest::Heartbeat(heartbeat)), Err(expected));
         assert_eq!(group.call(old.heartbeat()), Ok(CoordinatorResponse::Done));
     }
@@ -174,10 +168,6 @@ fn incompatible_classic_member_cannot_join_a_consumer_group() {
 
     let mut group = new_group();
     group.call(CoordinatorRequest::Heartbeat(grpc)).expect("the group is empty");
-    assert_eq!(group.call(CoordinatorRequest::Join(join.clone())), rejected);
-
-    let (mut group, _) = stable([Client::new(Kind::Consumer)]);
-    group.allows_mixed_groups = false;
     assert_eq!(group.call(CoordinatorRequest::Join(join)), rejected);
 }
 
