@@ -21,7 +21,6 @@ use std::sync::Arc;
 
 use kontiki_shards::validation::Validation;
 use kontiki_shards::{Code, Error, Kind, PartitionLocation, boxed};
-use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::transaction::TransactionId;
 
 pub(crate) use self::appender::Appenders;
@@ -168,10 +167,8 @@ impl Events {
         if appends.is_empty() {
             return Vec::new();
         }
-        if self.node.feature_level() >= FeatureLevel::STREAM_RULES {
-            for append in &mut appends {
-                append.rules_checked_to = Some(if append.writer.is_some() { 0 } else { u64::MAX });
-            }
+        for append in &mut appends {
+            append.rules_checked_to = Some(if append.writer.is_some() { 0 } else { u64::MAX });
         }
         let is_pipelined = turn.has_predecessor();
         let (deadline, list) = (self.node.default_deadline(), Arc::from(appends));

@@ -32,8 +32,7 @@ pub struct Append {
     /// The KurrentDB gateway sets it, so it also selects the default size limit of that protocol.
     #[n(4)]
     pub allows_reserved: bool,
-    /// The access rules up to this position permit the append. The service sets it, except below
-    /// the feature level of these rules.
+    /// The access rules up to this position permit the append. The service sets it.
     #[n(5)]
     pub rules_checked_to: Option<u64>,
     /// The client, unless it is exempt from the access rules of streams. The session sets it.

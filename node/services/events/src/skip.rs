@@ -12,7 +12,6 @@ use kontiki_shards::leader_read::{ReadContext, ReadOutput, deleted_error};
 pub use kontiki_shards::wire::Skipped;
 use kontiki_shards::wire::{Response, call};
 use kontiki_shards::{Code, Error, Kind, Node, PartitionLocation, ProposeOptions, Routing, boxed};
-use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::partition::events::read::EventIndex;
 use kontiki_state::partition::read;
 use kontiki_storage::View;
@@ -25,10 +24,9 @@ pub use self::plan::Plan;
 /// Asks a partition's leader to give up the lost batch that contains `offset`.
 ///
 /// # Errors
-/// The batch is not lost, the feature level is too low, or the leader does not respond in time.
+/// The batch is not lost, or the leader does not respond in time.
 #[boxed]
 pub async fn request(node: &Node, at: PartitionLocation, offset: u64) -> Result<Skipped, Error> {
-    node.require_level(FeatureLevel::LOST_BATCHES, "skipping a batch")?;
     let request = call::SkipDamaged(at.partition.0, offset);
     Ok(node.read_partition(at, request, node.default_deadline()).await?.0)
 }

@@ -1,7 +1,7 @@
 //! Finds and creates event stores.
 
 use kontiki_shards::{Code, Error, Kind, PartitionLocation, boxed};
-use kontiki_state::catalog::{Catalog, FeatureLevel};
+use kontiki_state::catalog::Catalog;
 use kontiki_topics::NewTopic;
 
 use crate::Events;
@@ -79,8 +79,6 @@ impl Events {
 }
 
 fn find(catalog: &Catalog, name: &str) -> Result<Store, Error> {
-    let level = catalog.cluster().ok_or_else(Error::not_ready)?.feature_level;
-    level.require(FeatureLevel::EVENTS, "event stores")?;
     let topic = catalog.topic_named(name).ok_or_else(|| {
         let detail = format!(
             "event store {name:?} does not exist: create it with `kontiki event create-store`, or \

@@ -4,7 +4,7 @@
 use kontiki_shards::leader_read::{ReadContext, ReadOutput, StorageResult};
 use kontiki_shards::wire::{Request, Response, decode, encode};
 use kontiki_shards::{Error, Kind, PartitionLocation, boxed, peer_requests};
-use kontiki_state::catalog::{Catalog, FeatureLevel};
+use kontiki_state::catalog::Catalog;
 use kontiki_state::model_mutant::ModelMutant;
 use kontiki_state::partition::events::read::EventIndex;
 use kontiki_state::partition::events::{EventRow, StreamRow};
@@ -115,19 +115,16 @@ impl EventKey {
 
 impl Events {
     /// Returns the state of each event. It reflects every change that was acknowledged before the
-    /// call. Below the feature level [`EVENT_VISIBILITY`](FeatureLevel::EVENT_VISIBILITY), all
-    /// events count as visible and the head is 0.
+    /// call.
     ///
     /// # Errors
     /// The store is unavailable. The events of a store that does not exist are deleted.
     #[boxed]
     pub async fn visibility(&self, store: &str, keys: &[EventKey]) -> Result<Visibilities, Error> {
-        let all = |visibility| Visibilities { head: 0, events: vec![visibility; keys.len()] };
-        if self.node.feature_level() < FeatureLevel::EVENT_VISIBILITY {
-            return Ok(all(Visibility::Visible(None)));
-        }
         let location = match self.node.catalog.look_up(|it| locate(it, store)) {
-            Err(error) if error.kind == Kind::NotFound => return Ok(all(Visibility::Deleted)),
+            Err(error) if error.kind == Kind::NotFound => {
+                return Ok(Visibilities { head: 0, events: vec![Visibility::Deleted; keys.len()] });
+            }
             located => located?,
         };
         let (mut result, mut rest) = (Visibilities::default(), keys);

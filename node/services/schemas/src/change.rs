@@ -55,7 +55,7 @@ impl Schemas {
         loop {
             let (old, inherited) = self.registry(|it| (it.configs(subject), it.inherited(subject)));
             let config = change.applied_to(&old.own);
-            self.node.check_level(|level| config.check(level))?;
+            config.check(self.node.feature_level())?;
             let last_id = change.last_id.filter(|id| *id > old.last_id);
             let change = Change::Configure { config: config.clone(), force: change.force, last_id };
             if config == old.own && last_id.is_none() || proposal.attempt(change).await?.is_some() {

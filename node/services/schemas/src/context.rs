@@ -2,21 +2,8 @@
 
 use std::sync::Arc;
 
-use kontiki_shards::{Error, NameFilter};
-use kontiki_state::catalog::FeatureLevel;
+use kontiki_shards::NameFilter;
 use kontiki_state::catalog::schemas::{Registry, Schema, Version};
-
-use crate::Schemas;
-
-impl Schemas {
-    /// Checks that the cluster has contexts.
-    ///
-    /// # Errors
-    /// The feature level is too low, or is not known yet.
-    pub fn check_contexts(&self) -> Result<(), Error> {
-        self.node.require_level(FeatureLevel::SCHEMA_CONTEXTS, "schema contexts")
-    }
-}
 
 /// Returns the schema that `id` names for a client that expects it in `subject`.
 ///

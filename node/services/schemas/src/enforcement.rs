@@ -5,9 +5,7 @@
 
 use std::sync::Arc;
 
-use kontiki_formats::Schema;
 use kontiki_shards::{Code, Error, Kind, boxed};
-use kontiki_state::catalog::FeatureLevel;
 
 use crate::Schemas;
 
@@ -42,13 +40,5 @@ impl Schemas {
             Ok(())
         };
         self.on_worker(deadline, check).await
-    }
-
-    /// Checks that every node can parse a schema.
-    pub(crate) fn check_portable(&self, schema: &Schema) -> Result<(), Error> {
-        if schema.is_portable() {
-            return Ok(());
-        }
-        self.node.require_level(FeatureLevel::ANY_JSON_SCHEMA, "this schema")
     }
 }

@@ -5,7 +5,7 @@
 
 use kontiki_shards::{Code, Error, Kind, Node, RetryPolicy};
 use kontiki_state::catalog::schemas::{Change, SchemaCommand};
-use kontiki_state::catalog::{Catalog, CatalogVersion, Command, FeatureLevel, Reply};
+use kontiki_state::catalog::{Catalog, CatalogVersion, Command, Reply};
 use tokio::time::Instant;
 
 /// The attempts to make one change.
@@ -20,11 +20,10 @@ pub(crate) struct Proposal<'a> {
 }
 
 impl<'a> Proposal<'a> {
-    /// Brings the node's copy of the catalog up to date, and checks the feature level.
+    /// Brings the node's copy of the catalog up to date.
     pub(crate) async fn begin(node: &'a Node, subject: &'a str) -> Result<Self, Error> {
         let deadline = node.default_deadline();
         node.ensure_current_catalog(deadline).await?;
-        node.require_level(FeatureLevel::SCHEMAS, "the schema registry")?;
         let seen = node.catalog.read(Catalog::version);
         Ok(Self { node, subject, deadline, seen, maybe_applied: false })
     }

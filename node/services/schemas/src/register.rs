@@ -73,7 +73,6 @@ impl Schemas {
             }
             Admission::New { .. } | Admission::Unlabelled(_) => {}
         }
-        self.check_portable(&schema)?;
         self.cache_compiled(guid, schema);
         Ok((new, None))
     }

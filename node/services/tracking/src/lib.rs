@@ -24,7 +24,6 @@ use std::sync::Arc;
 
 use kontiki_events::event::STREAM_BYTES_MAX;
 use kontiki_shards::{Backoff, Error, Node, boxed};
-use kontiki_state::catalog::FeatureLevel;
 pub use kontiki_state::queue::tracking::{Step, StepKind};
 use tokio::sync::Semaphore;
 
@@ -57,15 +56,14 @@ impl Tracking {
     /// affect neither the results nor the warnings, except `query.topic`, which the caller checks.
     ///
     /// # Errors
-    /// The query is invalid, its topic does not exist, the cluster's feature level is too low, or
-    /// this node runs too many searches. An unavailable shard causes only a warning.
+    /// The query is invalid, its topic does not exist, or this node runs too many searches. An
+    /// unavailable shard causes only a warning.
     #[boxed]
     pub async fn find(&self, query: &Query, visible: &Visibility) -> Result<Report, Error> {
         validate(query)?;
         let busy = |_| Error::throttled("of concurrent searches", SEARCHES_MAX, RETRY_AFTER_MS);
         let _permit = self.searches.try_acquire().map_err(busy)?;
         Box::pin(self.node.ensure_current_catalog(self.node.default_deadline())).await?;
-        self.node.require_level(FeatureLevel::TRACKING, "finding messages")?;
 
         let (deadline, mut backoff) = (self.node.default_deadline(), MOVE_BACKOFF);
         loop {

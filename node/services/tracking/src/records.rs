@@ -161,7 +161,7 @@ fn locate(search: &mut Search<'_>, mut found: Vec<FoundRecord>) -> Vec<Located> 
             one;
         let known = search.node.catalog.read(|catalog| {
             let at = catalog.partition(PartitionId(id))?;
-            Some((at.topic.0, at.index, Some(at.shard.0), catalog.topic(at.topic)?.name.clone()))
+            Some((at.topic.0, at.index, at.shard.0, catalog.topic(at.topic)?.name.clone()))
         });
         let Some((topic, number, shard, name)) = known else { continue };
         let record = TrackedRecord {

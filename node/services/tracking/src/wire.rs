@@ -147,9 +147,9 @@ pub(crate) struct ReadPartition {
     pub(crate) topic: u64,
     #[n(2)]
     pub(crate) number: u32,
-    /// The shard that has its subscriptions' positions. Earlier releases omit it.
+    /// The shard that has its subscriptions' positions.
     #[n(3)]
-    pub(crate) shard: Option<u32>,
+    pub(crate) shard: u32,
 }
 
 #[derive(Debug, Encode, Decode)]

@@ -10,7 +10,6 @@ use kontiki_groups::coordinator::Committer;
 use kontiki_groups::offsets::{Offset, ValidatedOffsets};
 use kontiki_shards::{Code, Error, Kind, PartitionLocation, boxed};
 use kontiki_state::Rejection;
-use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::group::{Expected, StageOffsets, TopicPartition};
 use kontiki_state::partition::ProducerEpoch;
 use kontiki_state::rejection::{StoreOperation, TransactionRejection};
@@ -300,8 +299,7 @@ impl Transactions {
         let name = name.to_owned();
         let end = Step::End { name, producer, decision, raises_epoch, spare, expected };
         let early = open.as_ref().and_then(|open| early_finish(open, decision));
-        let merges = self.node.supports(FeatureLevel::MERGED_STEPS);
-        let local = open.as_ref().filter(|open| merges && open.is_local()).map(|open| open.id);
+        let local = open.as_ref().filter(|open| open.is_local()).map(|open| open.id);
         let service = Arc::clone(self);
         let ended =
             self.tasks.detach(async move { service.end(shard, end, early, local).await }).await;
@@ -422,7 +420,6 @@ impl Transactions {
             partitions,
             open_max: self.node.options.transactions.open_max,
         };
-        let own = own.filter(|_| self.node.supports(FeatureLevel::MERGED_STEPS));
         let steps: Vec<Step> = [enlist].into_iter().chain(own.map(Step::StageEnlisted)).collect();
         let reply = self.coordinate(shard, &steps, deadline).await?;
         let is_staged = reply.steps.len() > 1;

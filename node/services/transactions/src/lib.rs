@@ -40,15 +40,14 @@ mod tasks;
 mod timeouts;
 pub mod unit;
 
-use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use kontiki_events::Events;
 use kontiki_groups::Groups;
 use kontiki_log::Log;
 use kontiki_queues::Queues;
 use kontiki_shards::{Code, Error, Kind, Node, Tasks};
-use kontiki_state::catalog::FeatureLevel;
+use kontiki_state::catalog::Cluster;
 use kontiki_state::group;
 pub use kontiki_state::transaction::{Decision, ProducerIdentity, State, TransactionId};
 use kontiki_storage::id::ShardId;
@@ -65,9 +64,6 @@ pub struct Transactions {
     pub(crate) queues: Arc<Queues>,
     pub(crate) groups: Arc<Groups>,
     pub(crate) events: Arc<Events>,
-    /// The feature levels that shards are known to have adopted, and whether that was after a
-    /// restore, which brings the levels of its backup.
-    raised: Mutex<BTreeSet<(ShardId, FeatureLevel, bool)>>,
     tasks: DetachedTasks,
     metrics: Metrics,
 }
@@ -88,7 +84,6 @@ impl Transactions {
             queues: Arc::clone(queues),
             groups: Arc::clone(groups),
             events: Arc::clone(events),
-            raised: Mutex::default(),
             tasks: DetachedTasks::new(),
             metrics: Metrics::new(),
         })
@@ -105,22 +100,16 @@ impl Transactions {
         self.metrics.register(broker);
     }
 
-    /// Returns the shards that may coordinate a transaction, after checking that all nodes support
-    /// transactions.
+    /// Returns the shards that may coordinate a transaction.
     fn serving_shards(&self) -> Result<Vec<ShardId>, Error> {
         self.hashed_shards()?;
         Ok(self.node.catalog.read(|catalog| catalog.serving_shards().collect()))
     }
 
-    /// Returns the number of shards that names are hashed to, after checking that all nodes support
-    /// transactions.
+    /// Returns the number of shards that names are hashed to.
     fn hashed_shards(&self) -> Result<u32, Error> {
-        let cluster = self.node.catalog.read(|catalog| {
-            catalog.cluster().map(|cluster| (cluster.hashed_shards(), cluster.feature_level))
-        });
-        let (count, current) = cluster.ok_or_else(Error::not_ready)?;
-        current.require(FeatureLevel::TRANSACTIONS, "transactions")?;
-        Ok(count)
+        let count = self.node.catalog.read(|catalog| catalog.cluster().map(Cluster::hashed_shards));
+        count.ok_or_else(Error::not_ready)
     }
 
     /// Returns the shard of an idempotency key or a transactional id, which `noun` names in errors.

@@ -15,7 +15,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, try_join_all};
 use kontiki_shards::{Code, Error};
-use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::queue::ConsumerWakeup;
 use kontiki_state::transaction::{Reply, Step, StepReply, Target, UnitRef, read};
 use kontiki_storage::id::{PartitionId, ShardId};
@@ -30,10 +29,6 @@ use crate::{State, TransactionId, Transactions};
 pub(crate) type Targets = Vec<(ShardId, Vec<PartitionId>)>;
 
 impl Transactions {
-    pub(crate) fn keeps_order(&self) -> bool {
-        self.node.supports(FeatureLevel::UNIT_ORDER)
-    }
-
     /// Finishes the outputs that committed units of other coordinators have staged for the targets
     /// of the undecided unit `id`.
     pub(crate) fn finish_foreign(
@@ -43,9 +38,6 @@ impl Transactions {
         deadline: Instant,
     ) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move {
-            if !self.keeps_order() {
-                return Ok(());
-            }
             let mut calls = Vec::with_capacity(targets.len());
             for (shard, own) in targets {
                 if !own.is_empty() {
@@ -90,9 +82,6 @@ impl Transactions {
     /// Like [`finish_foreign`](Self::finish_foreign), for a unit that a client is about to commit
     /// by its id. Does nothing unless the unit is prepared.
     pub(crate) async fn finish_foreign_of_prepared(&self, id: TransactionId) -> Result<(), Error> {
-        if !self.keeps_order() {
-            return Ok(());
-        }
         let row = self.read_transaction(id).await?;
         let Some(row) = row.filter(|row| row.state == State::Prepared) else { return Ok(()) };
         let mut reads = Vec::new();
@@ -130,7 +119,7 @@ impl Transactions {
         deadline: Instant,
     ) -> Result<Reply, Error> {
         let shard = id.coordinator();
-        if !targets.is_empty() && self.keeps_order() {
+        if !targets.is_empty() {
             if !self.is_staged_locally(shard, &targets) {
                 let steps = vec![Step::CheckStaged(targets.clone()), execute.clone()];
                 let reply = self.propose(shard, steps, payloads.clone(), brings, deadline).await?;
@@ -161,7 +150,7 @@ impl Transactions {
         let shards = finish.other_output_shards();
         let lists = match &finish.committed {
             Some(lists) => lists.clone(),
-            None if shards.is_empty() || !self.keeps_order() => Vec::new(),
+            None if shards.is_empty() => Vec::new(),
             None => Box::pin(self.read_committed(finish.id, shards.clone(), deadline)).await?,
         };
         let mut predecessors = BTreeMap::new();

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_shards::{Admission, Code, Error, Kind, ProposeOptions, Retries};
+use kontiki_state::Rejection;
 use kontiki_state::queue::ConsumerWakeup;
 use kontiki_state::rejection::TransactionRejection;
 use kontiki_state::transaction::{Command, Decider, Reply, Step, StepReply, Transaction};
-use kontiki_state::{Rejection, partition};
 use kontiki_storage::id::ShardId;
 use tokio::time::Instant;
 
@@ -51,9 +51,8 @@ impl Transactions {
         self.node.call_transaction_with(shard, command, payloads, options)
     }
 
-    /// Proposes a command without payloads, and retries while the node is overloaded or the shard
-    /// has yet to adopt the cluster's feature level. Most of these commands free resources, so
-    /// giving up would add to the load.
+    /// Proposes a command without payloads, and retries while the node is overloaded. Most of
+    /// these commands free resources, so giving up would add to the load.
     pub(crate) async fn propose_with_retries(
         &self,
         shard: ShardId,
@@ -61,12 +60,11 @@ impl Transactions {
         brings: Option<ConsumerWakeup>,
         deadline: Instant,
     ) -> Result<Reply, Error> {
-        let is_transient = |error: &Error| {
-            error.kind == Kind::Throttled || error.code == Code::TRANSACTIONS_NOT_READY
-        };
         loop {
             match self.propose(shard, steps.to_vec(), Vec::new(), brings, deadline).await {
-                Err(error) if is_transient(&error) => self.back_off(error, deadline).await?,
+                Err(error) if error.kind == Kind::Throttled => {
+                    self.back_off(error, deadline).await?;
+                }
                 result => return result,
             }
         }
@@ -88,25 +86,10 @@ impl Transactions {
             // Term 0 means that this node has no replica to ask. A proposal then finds the leader.
             let (leader, term) = router.leader_and_term(shard);
             if leader.is_some() || term == 0 {
-                return self.raise_level(shard, deadline).await;
+                return Ok(());
             }
             self.back_off(router.no_leader(shard), deadline).await?;
         }
-    }
-
-    /// Makes a shard adopt the cluster's feature level before its first transaction. In the
-    /// background, it would do so only about a second after a bootstrap or an upgrade.
-    async fn raise_level(&self, shard: ShardId, deadline: Instant) -> Result<(), Error> {
-        let raised = || self.raised.lock().expect("the lock is not poisoned");
-        let level = self.node.feature_level();
-        let known = (shard, level, self.node.catalog.read(|it| it.lineage().is_some()));
-        if raised().contains(&known) {
-            return Ok(());
-        }
-        let raise = partition::Command::RaiseLevel { level };
-        self.node.call_partitions(shard, raise, deadline).await.map_err(definite)?;
-        raised().insert(known);
-        Ok(())
     }
 
     /// Waits before a retry. Returns `error` if there is no time for one.

@@ -206,7 +206,7 @@ impl Attempt {
         commit.coordinator_phase = Some(phase);
         let mut steps =
             vec![Step::Decide { id, decision: Decision::Commit, by: Decider::Proposer }];
-        if has_other_outputs && service.keeps_order() {
+        if has_other_outputs {
             steps.push(Step::ListCommitted(commit.other_output_shards()));
         }
         steps.push(commit.step(phase));

@@ -14,7 +14,6 @@ use kontiki_raft::Shard;
 use kontiki_shards::leader_read::StorageResult;
 use kontiki_shards::{Node, Tasks, check_corruption};
 use kontiki_state::accounting;
-use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::transaction::{Step, Totals, read};
 use kontiki_storage::id::ShardId;
 use prometheus_client::metrics::gauge::Gauge;
@@ -35,9 +34,7 @@ pub(crate) async fn run(service: &Arc<Transactions>) {
     };
     loop {
         tokio::time::sleep(Duration::from_millis(service.node.options.transactions.check_ms)).await;
-        if service.node.supports(FeatureLevel::TRANSACTIONS) {
-            scheduler.check().await;
-        }
+        scheduler.check().await;
     }
 }
 
@@ -107,9 +104,7 @@ fn status(node: &Node, shard: &Shard) -> StorageResult<(Totals, Vec<Step>)> {
     }
     let options = &node.options.transactions;
     let (expiry_ms, ids_max) = (options.id_expiry_ms.cast_signed(), options.ids_max);
-    if totals.is_id_expiry_due(now_ms, expiry_ms, ids_max)
-        && node.supports(FeatureLevel::ID_EVICTION)
-    {
+    if totals.is_id_expiry_due(now_ms, expiry_ms, ids_max) {
         expiries.push(Step::ExpireIds { limit: EXPIRE_ROWS, expiry_ms, ids_max });
     }
     Ok((totals, expiries))

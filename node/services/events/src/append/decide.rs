@@ -57,7 +57,6 @@ impl Decider<'_> {
         let mut rows = BTreeMap::new();
         let mut conflicts = self.check_streams(append, &mut rows)?;
         let checked_to = append.rules_checked_to;
-        // A node that has not yet learned the feature level of these rules has checked nothing.
         if rows.values().any(|row| row.rules_position > checked_to.unwrap_or(0)) {
             return Ok(Err(unchecked()));
         }

@@ -14,7 +14,6 @@ use kontiki_records::{Decompressor, Retained};
 use kontiki_shards::batch::STORED_LIMITS;
 use kontiki_shards::leader_read::{ReadContext, StorageResult};
 use kontiki_shards::{Code, Error, Kind};
-use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::partition::events::read::EventIndex;
 use kontiki_state::partition::events::{
     CLEANUP_ROWS_MAX, CleanEvents, RemovedEvent, StreamCleanup, StreamRow,
@@ -268,7 +267,6 @@ impl<'a> Plan<'a> {
         let end = stored.next_offset();
         command.bytes += stored.row.payload.len();
         let batch = self.rows.reading.batch(stored).await?;
-        let has_types = self.rows.reading.node.feature_level() >= FeatureLevel::REMOVED_EVENTS;
         let mut removed = Vec::new();
         for record in batch.records(&STORED_LIMITS)? {
             let Some(&Reverse((offset, number))) = self.hidden.peek() else { break };
@@ -281,7 +279,7 @@ impl<'a> Plan<'a> {
             }
             removed.push(record.offset);
             let event = Event::from_record(record).content;
-            let (id, event_type) = (event.id_digest(), has_types.then_some(event.event_type));
+            let (id, event_type) = (event.id_digest(), Some(event.event_type));
             let event = RemovedEvent { id, tags: event.tags, event_type };
             command.stream(number, &self.streams[number]).events.push(event);
             command.events += 1;

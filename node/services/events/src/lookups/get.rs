@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures_util::future::try_join_all;
 use kontiki_records::partition_for_key;
 use kontiki_shards::{Error, boxed};
-use kontiki_state::catalog::{FeatureLevel, PartitionPlacement};
+use kontiki_state::catalog::PartitionPlacement;
 use kontiki_storage::id::ShardId;
 use minicbor::bytes::ByteVec;
 
@@ -40,11 +40,10 @@ impl Lookups {
             let number = partition.or_else(|| partition_for_key(key, count));
             (index_key(key).into(), number.unwrap_or_default())
         };
-        let has_level = self.node.feature_level() >= FeatureLevel::LOOKUPS_IN_ANY_PARTITION;
         let deadline = self.node.default_deadline();
         loop {
             let mut entries: Vec<Entry> = keys.iter().map(entry).collect();
-            let found = if partition.is_none() && count > 1 && has_level {
+            let found = if partition.is_none() && count > 1 {
                 Box::pin(self.search_entries(&partitions, &mut entries, bytes_max)).await
             } else {
                 self.read_entries(&partitions, &entries, bytes_max).await

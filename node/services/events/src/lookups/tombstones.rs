@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_shards::Node;
-use kontiki_state::catalog::{Catalog, FeatureLevel, PartitionPlacement};
+use kontiki_state::catalog::{Catalog, PartitionPlacement};
 use kontiki_state::partition::lookups::LookupRow;
 use kontiki_storage::id::TopicId;
 use minicbor::bytes::ByteVec;
@@ -38,7 +38,7 @@ fn fixed_partitions(catalog: &Catalog, topic: TopicId) -> Option<&[PartitionPlac
 /// Whether the tombstones of a topic get rows.
 pub(crate) fn are_indexed(node: &Node, topic: TopicId) -> bool {
     let count = node.catalog.read(|catalog| fixed_partitions(catalog, topic).map(<[_]>::len));
-    count != Some(1) && node.feature_level() >= FeatureLevel::LOOKUPS_IN_ANY_PARTITION
+    count != Some(1)
 }
 
 /// Checks the tombstones among `rows`, after shortening `rows` to what one search covers. Returns

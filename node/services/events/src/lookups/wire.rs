@@ -34,8 +34,7 @@ pub(crate) enum Query {
     /// Lists keys. The response has their [`Entry`]s in order.
     #[n(1)]
     Keys(#[n(0)] KeyScan),
-    /// Looks for keys in several partitions. The response is a [`SearchResult`]. Requires feature
-    /// level 9.
+    /// Looks for keys in several partitions. The response is a [`SearchResult`].
     #[n(2)]
     Search(#[n(0)] KeySearch),
 }

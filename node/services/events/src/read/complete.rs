@@ -112,7 +112,7 @@ fn of_stream(
     if stored == revisions.start {
         return Ok(None);
     }
-    // Removals are not counted below their feature level.
+    // Earlier releases removed events without counting the removals.
     let (stream, revision, removal) = (name.to_owned(), stored - 1, index.removals()?.max(1));
     Ok(Some(Removed { stream, revision, removal, ..Removed::default() }))
 }

@@ -45,7 +45,7 @@ pub(super) struct Summary {
     pub(super) head: u64,
     #[n(3)]
     pub(super) stream: Option<StreamRow>,
-    /// Like the next field, set only for a complete read, which an earlier release does not know.
+    /// Like the next field, set only for a complete read.
     #[n(4)]
     pub(super) removed: Option<Vec<Removed>>,
     #[n(5)]

@@ -40,9 +40,7 @@ pub(super) async fn find(
     let shard = snapshot.reading.replica.id().0;
     for at in partitions {
         // Other shards may have a copy from a move.
-        if at.shard.is_some_and(|host| host != shard)
-            || snapshot.partition(PartitionId(at.id)).await?.is_none()
-        {
+        if at.shard != shard || snapshot.partition(PartitionId(at.id)).await?.is_none() {
             continue;
         }
         let readers = snapshot.read(|view, space| subscriptions(view, space, at.id)).await?;

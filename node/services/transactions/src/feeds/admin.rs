@@ -59,7 +59,6 @@ impl Feeds {
     }
 
     async fn create_subscription(&self, create: NewSubscription, feed: Feed) -> Result<(), Error> {
-        self.node.require_level(FeatureLevel::EVENTS, "feeds")?;
         CompiledFilter::new(&feed.events)?;
         self.queues.queue(&feed.queue)?;
         // Subscriptions never match queues, so such a feed would copy nothing.
@@ -89,7 +88,6 @@ impl Feeds {
     /// The feed does not exist, the label is too long, or the catalog is unavailable.
     #[boxed]
     pub async fn set_label(&self, name: &str, label: String) -> Result<(), Error> {
-        self.node.require_level(FeatureLevel::EVENTS, "feeds")?;
         self.alter(Command::SetFeedLabel { name: name.to_owned(), label }).await
     }
 
@@ -99,7 +97,6 @@ impl Feeds {
     /// The feed does not exist, a filter is invalid, or the catalog is unavailable.
     #[boxed]
     pub async fn set_filter(&self, change: FeedFilter) -> Result<(), Error> {
-        self.node.require_level(FeatureLevel::OWNED_DEFINITIONS, "changes of a feed's filter")?;
         CompiledFilter::new(&change.events)?;
         check_filter(change.filter.as_ref())?;
         self.alter(Command::SetFeedFilter(Box::new(change))).await

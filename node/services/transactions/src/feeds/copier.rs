@@ -16,7 +16,6 @@ use kontiki_shards::leader_read::ReadContext;
 use kontiki_shards::trace::{MessageSpan, Operation};
 use kontiki_shards::{Error, Kind};
 use kontiki_state::Rejection;
-use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::partition::ExpiredRange;
 use kontiki_state::partition::transaction::AdvancePosition;
 use kontiki_state::rejection::TransactionRejection;
@@ -34,8 +33,6 @@ const UNIT_BYTES: usize = 1 << 20;
 pub(super) const UNIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The interval at which an idle copier checks for records, in case it has missed a notification.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(30);
-/// The same for a copier that waits for demand during an upgrade, when signals may be missing.
-const UPGRADE_INTERVAL: Duration = Duration::from_secs(1);
 /// The delay before a copier waits for demand, which lets several signals share the next pass.
 const DEMAND_DELAY: Duration = Duration::from_millis(2);
 /// Minimum time between two log lines of a copier. A queue with slow consumers is full repeatedly.
@@ -124,10 +121,8 @@ impl Copier {
                 }
             }
             let is_ahead = matches!(progress, Progress::Ahead);
-            let polls = is_ahead && !self.service.node.supports(FeatureLevel::SHARE_DEMAND);
             let wake_at = match self.needs_checkpoint() {
                 true => self.checkpoint_at,
-                false if polls => Instant::now() + UPGRADE_INTERVAL,
                 false => Instant::now() + RECHECK_INTERVAL,
             };
             // A timeout only starts the next pass.
@@ -313,8 +308,7 @@ impl Copier {
             writes.push(UnitWrite::Send { queue: self.source.feed().queue.clone(), messages });
         }
         let key = self.source.key();
-        let names_skipped = self.service.node.supports(FeatureLevel::AWAITED_RECORDS);
-        let skipped = names_skipped.then_some(self.skipped);
+        let skipped = Some(self.skipped);
         let advance = AdvancePosition { key, expected: self.stored, offset, skipped };
         writes.push(UnitWrite::Position { shard: self.source.location.shard, advance });
         let longest = Duration::from_millis(self.service.node.options.transactions.timeout_ms_max);

@@ -11,7 +11,7 @@ use kontiki_events::visibility::{EventKey, Visibility};
 use kontiki_queues::{DeliveryState, Message, inspection, offset_of};
 use kontiki_raft::Shard;
 use kontiki_shards::{Error, Kind};
-use kontiki_state::catalog::{Catalog, FeatureLevel};
+use kontiki_state::catalog::Catalog;
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::time::{Instant, sleep};
 
@@ -62,9 +62,7 @@ pub(crate) async fn run(service: &Arc<Feeds>) {
             continue;
         }
         sleep(ROUND_INTERVAL).await;
-        if node.feature_level() >= FeatureLevel::EVENT_VISIBILITY {
-            progress = Box::pin(round(service, &progress)).await;
-        }
+        progress = Box::pin(round(service, &progress)).await;
     }
 }
 

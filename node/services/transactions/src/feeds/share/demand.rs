@@ -13,7 +13,7 @@ use kontiki_queues::MESSAGES_MAX;
 use kontiki_raft::Shard;
 use kontiki_shards::wire::call;
 use kontiki_shards::{Error, boxed, is_ready_leader};
-use kontiki_state::catalog::{FeatureLevel, SharePartition, Subscription};
+use kontiki_state::catalog::{SharePartition, Subscription};
 use kontiki_storage::id::{PartitionId, ShardId, SubscriptionId};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
@@ -68,7 +68,7 @@ impl Feeds {
         };
         if node.raft.shard(at.shard).is_some_and(|it| is_ready_leader(&it)) {
             self.serve_demand(feed);
-        } else if node.supports(FeatureLevel::SHARE_DEMAND) {
+        } else {
             let (request, deadline) = (call::FeedDemand(feed.0), Instant::now() + TIMEOUT);
             self.node.spawn("share demand", async move {
                 let _ = Box::pin(node.read_shard(at.shard, request, deadline)).await;
@@ -79,19 +79,16 @@ impl Feeds {
     /// Returns the number of records to copy to a share group's queue, whose demand lasts `until`.
     #[boxed]
     pub(crate) async fn share_capacity(&self, queue: &str, until: Instant) -> Result<usize, Error> {
-        let has_demand = Instant::now() < until;
-        if !has_demand && self.node.supports(FeatureLevel::SHARE_DEMAND) {
+        if Instant::now() >= until {
             return Ok(0);
         }
         let ((at, settings), deadline) = (self.queues.queue(queue)?, Instant::now() + TIMEOUT);
         let counts = self.queues.follow_counts(at.partition, at.shard, deadline).await?;
-        // During an upgrade, the members on other nodes send no signals.
-        let is_read = has_demand || counts.consumers.is_some_and(|it| it.count > 0);
         // A full queue would refuse the unit of work, which then has cost commits.
         let [bytes, leased_bytes] = counts.message_bytes.unwrap_or_default();
         let is_near_limit =
             u64::try_from(settings.bytes_max).is_ok_and(|max| bytes > max - max / 4);
-        if !is_read || is_near_limit || bytes >= leased_bytes + WAITING_BYTES_MAX {
+        if is_near_limit || bytes >= leased_bytes + WAITING_BYTES_MAX {
             return Ok(0);
         }
         let window = u64::from(settings.in_flight_max).max(1);
