@@ -23,17 +23,14 @@ pub(crate) async fn export(
     let shards = 0..=cluster.shard_count();
     // A shard can reach a level before this copy of the catalog has.
     let states = shards.clone().filter_map(|shard| cluster.state(ShardId(shard)));
-    let level = states.filter_map(|state| {
-        // A skipped batch leaves a gap, which releases without log compaction take for corruption.
-        let for_gaps = (!state.lost.is_empty()).then_some(FeatureLevel::COMPACTION);
-        state.machine.feature_level().max(for_gaps)
-    });
+    // Repairs can leave rows that the directories' own level lacks, such as gaps in a log.
+    let level = states.filter_map(|state| state.machine.feature_level());
     let header = BeginBackupResponse {
         backup_id: Bytes::copy_from_slice(&backup_id),
         cluster_id: directories.cluster_id.clone(),
         // With the current time, `restore` selects this backup and not an earlier attempt.
         time_ms: clock::now_ms(),
-        feature_level: level.max().map_or(0, |level| level.0),
+        feature_level: level.fold(FeatureLevel::FLOOR, Ord::max).0,
         version: env!("CARGO_PKG_VERSION").to_owned(),
         paused_ms: 0,
         shards: shards.map(|shard| BackupShard { shard, node_id: 0 }).collect(),
