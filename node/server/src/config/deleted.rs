@@ -8,27 +8,29 @@ const ROLES: &str = "only the claims scope and scp are split into words; have th
                      other lists of roles as arrays. If the setting was false, also remove scope \
                      and scp from the roles claims";
 
-/// The keys, in which `*` stands for any name, and what replaces them.
-const DELETED: [(&str, &str); 3] = [
+/// The step for a setting without which the previous version can be unsafe.
+const AT_RESTART: &str = "remove it in the same restart that installs this version, and not \
+                          earlier, because the previous version can be unsafe without it";
+/// The step for a setting that the previous version does not need.
+const ANY_TIME: &str = "delete the line, which is also safe before the upgrade";
+
+/// The keys, in which `*` stands for any name, their upgrade steps, and what replaces them.
+const DELETED: [(&str, &str, &str); 4] = [
     (
         "access.certificate_administrators",
+        AT_RESTART,
         "a certificate administers only through a user named CN=NAME: `kontiki user create CN=NAME \
          --no-password --role administrator`",
     ),
-    ("access.token_split_roles", ROLES),
-    ("access.issuers.*.split_roles", ROLES),
+    ("access.token_split_roles", AT_RESTART, ROLES),
+    ("access.issuers.*.split_roles", AT_RESTART, ROLES),
+    ("amqp.linger_ms", ANY_TIME, "publishes never wait in the gateway"),
 ];
 
 /// Fails if `table`, which comes from `origin`, has deleted settings. The error names all of them.
 pub(super) fn check(table: &Table, origin: &str) -> Result<(), ConfigError> {
-    let describe = |(pattern, successor): (&str, &str)| {
-        let describe = |key| {
-            format!(
-                "{key} no longer exists: remove it in the same restart that installs this version, \
-                 and not earlier, because the previous version can be unsafe without it. Now \
-                 {successor}"
-            )
-        };
+    let describe = |(pattern, step, successor): (&str, &str, &str)| {
+        let describe = |key| format!("{key} no longer exists: {step}. Now {successor}");
         Vec::from_iter(find(table, pattern).into_iter().map(describe))
     };
     let errors = Vec::from_iter(DELETED.into_iter().flat_map(describe));

@@ -276,10 +276,11 @@ fn an_audience_is_a_string_or_a_list_in_every_source() {
 
 #[test]
 fn deleted_settings_are_refused_with_their_upgrade_step() {
-    for key in [
-        "access.certificate_administrators",
-        "access.token_split_roles",
-        "access.issuers.pods.split_roles",
+    for (key, step) in [
+        ("access.certificate_administrators", "in the same restart"),
+        ("access.token_split_roles", "in the same restart"),
+        ("access.issuers.pods.split_roles", "in the same restart"),
+        ("amqp.linger_ms", "delete the line, which is also safe before the upgrade"),
     ] {
         let variable = format!("KONTIKI_{}", key.replace('.', "__").to_uppercase());
         for (text, origin) in [
@@ -287,7 +288,7 @@ fn deleted_settings_are_refused_with_their_upgrade_step() {
             (message(variables(&[(&variable, "true")])), &variable),
             (message(Layer::setting("--set", key, "false")), "--set"),
         ] {
-            assert!(text.starts_with(key) && text.contains("in the same restart"), "{text}");
+            assert!(text.starts_with(key) && text.contains(step), "{text}");
             assert!(text.ends_with(&format!("(from {origin})")), "{text}");
         }
     }
