@@ -242,8 +242,8 @@ fn shard_health_to_wire(shard: &ShardDescription) -> v1::ShardHealth {
             ReplicaState::Behind(entries) => (v1::ReplicaState::Behind, entries),
             ReplicaState::Unreachable => (v1::ReplicaState::Unreachable, 0),
             ReplicaState::Rebuilding => (v1::ReplicaState::Rebuilding, 0),
-            // Released clients would take a new state for a healthy replica.
-            ReplicaState::Halted | ReplicaState::Opening => (v1::ReplicaState::Behind, u64::MAX),
+            ReplicaState::Opening => (v1::ReplicaState::Behind, u64::MAX),
+            ReplicaState::Halted => (v1::ReplicaState::Halted, 0),
         };
         v1::ReplicaDescription {
             node_id: replica.node.0,
@@ -397,11 +397,11 @@ mod tests {
     }
 
     #[test]
-    fn a_halted_replica_is_marked_and_also_reported_as_behind() {
+    fn a_halted_replica_is_not_reported_as_behind() {
         let mut shard = shard(None);
         shard.replicas[0].state = ReplicaState::Halted;
         let replica = shard_health_to_wire(&shard).replicas[0];
         assert!(replica.halted);
-        assert_eq!((replica.state(), replica.behind_entries), (v1::ReplicaState::Behind, u64::MAX));
+        assert_eq!((replica.state(), replica.behind_entries), (v1::ReplicaState::Halted, 0));
     }
 }

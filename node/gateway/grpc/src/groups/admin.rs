@@ -5,7 +5,7 @@ use kontiki_broker::groups::coordinator::{
     GroupDescription, GroupKind, GroupState, MemberDescription,
 };
 use kontiki_broker::groups::offsets::Lag;
-use kontiki_broker::{Code, Error, Kind, Routing};
+use kontiki_broker::{Error, Routing};
 use kontiki_proto::latest as v1;
 use v1::join_group_response::Failure;
 
@@ -25,7 +25,7 @@ pub(super) async fn reset_offsets(
     if !set.is_empty() {
         let offsets = offsets.into_iter().map(wire::offset_from_wire).collect();
         let reset = service.session.reset_offsets(&group, offsets);
-        results.extend(set.into_iter().zip(reset.await.map_err(reset_error)?));
+        results.extend(set.into_iter().zip(reset.await?));
     }
     if !to_delete.is_empty() {
         let partitions = to_delete.clone();
@@ -37,14 +37,6 @@ pub(super) async fn reset_offsets(
         Some(Failure { topic, partition, error })
     };
     Ok(v1::ResetOffsetsResponse { failures: results.into_iter().filter_map(failure).collect() })
-}
-
-/// Released programs recognize a reset of a running group by `GROUP_UNKNOWN_MEMBER`.
-fn reset_error(error: Error) -> Error {
-    if error.code == Code::GROUP_NOT_EMPTY {
-        return Error { kind: Kind::NotFound, code: Code::GROUP_UNKNOWN_MEMBER, ..error };
-    }
-    error
 }
 
 pub(super) async fn describe_group(
@@ -152,12 +144,36 @@ fn lag_to_wire(lag: Lag) -> v1::GroupLag {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
+    use kontiki_broker::groups::coordinator::{CoordinatorRequest, Heartbeat, Subscription};
+    use kontiki_broker::testing::{self, Disk, TestNode};
+    use kontiki_broker::{Code, Kind};
+    use tonic::Request;
+    use v1::topics_server::Topics;
+
     use super::*;
 
-    #[test]
-    fn a_reset_of_a_running_group_keeps_its_released_code() {
-        let error = reset_error(Error::new(Kind::Conflict, Code::GROUP_NOT_EMPTY, "stop them"));
-        assert_eq!((error.kind, error.code), (Kind::NotFound, Code::GROUP_UNKNOWN_MEMBER));
-        assert_eq!(error.detail, "stop them");
+    #[tokio::test(start_paused = true)]
+    async fn a_reset_of_a_running_group_is_a_conflict() {
+        let node = TestNode::start(testing::start(&Disk::new(), 1_700_000_000_000)).await;
+        let service = Service {
+            session: node.session(),
+            options: Arc::default(),
+            fetch_count: Arc::default(),
+            definitions: None,
+        };
+        let topic = v1::CreateTopicRequest { topic: "t".to_owned(), ..Default::default() };
+        service.create_topic(Request::new(topic)).await.expect("the topic is new");
+        let subscription = Some(Subscription { topics: vec!["t".to_owned()], pattern: None });
+        let join =
+            Heartbeat { subscription, owned: Some(Default::default()), ..Heartbeat::default() };
+        let join = CoordinatorRequest::Heartbeat(join);
+        service.session.group_request("g", join, Routing::Forward).await.expect("a member joins");
+
+        let offsets = vec![v1::GroupOffset { topic: "t".to_owned(), ..Default::default() }];
+        let reset = v1::ResetOffsetsRequest { group: "g".to_owned(), offsets, forget: Vec::new() };
+        let error = reset_offsets(&service, reset).await.expect_err("the group has a member");
+        assert_eq!((error.kind, error.code), (Kind::Conflict, Code::GROUP_NOT_EMPTY));
     }
 }
