@@ -46,8 +46,7 @@ pub struct HttpEndpoint {
 /// beside the pages, because browsers reuse a password only in the directory that asked for it.
 const PASSWORD_PATH: &str = "/password";
 
-/// Selects the form of decoded previews. It is a header, because older nodes behind the same load
-/// balancer refuse unknown query parameters.
+/// Selects the form of decoded previews.
 const PREVIEW_HEADER: &str = "kontiki-preview";
 
 /// Content Security Policy of the console: a page may load from and connect to only its own node.

@@ -64,34 +64,6 @@ test('dead letters, backlogs and lag are listed with links', async (t) => {
   await check(page, 'subscriptions');
 });
 
-test('the responses of an earlier release are shown', async (t) => {
-  const page = await cluster.open(t, '/shards');
-  const added = [
-    'object',
-    'title',
-    'advice',
-    'clients',
-    'browse',
-    'redrive',
-    'bytes_max',
-    'length_max',
-  ];
-  for (const path of ['overview', 'queue?name=failed-jobs']) {
-    const url = cluster.url(`/api/${path}`);
-    const text = await (await page.request.get(url)).text();
-    const json = JSON.parse(text, (key, value) => (added.includes(key) ? undefined : value));
-    for (const object of json.attention?.flatMap((it) => it.objects) ?? []) object.text = undefined;
-    if (json.cluster) json.cluster.problems = [];
-    await page.route(
-      (it) => it.href === url,
-      (route) => route.fulfill({ json }),
-    );
-  }
-  await page.getByRole('link', { name: 'Overview' }).click();
-  await card(page, 'dead letters').getByRole('link', { name: 'failed-jobs' }).click();
-  await page.getByRole('button', { name: 'Redrive all', disabled: false }).waitFor();
-});
-
 test('a queue that drops messages shows its limit and its consumer', async (t) => {
   cluster.cli(['queue', 'create', 'prices', '--set=length_max=2', '--set=overflow=drop-head']);
   for (const price of ['1', '2', '3']) cluster.cli(['queue', 'send', 'prices', price]);

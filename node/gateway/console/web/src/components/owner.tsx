@@ -5,11 +5,10 @@ import type { Column } from './table';
 import { Name } from './text';
 
 export interface Owned {
-  /** A node of an earlier release omits it. */
-  owner?: string | null;
+  owner: string | null;
 }
 
-export function Owner({ owner }: Owned): VNode | null {
+export function Owner({ owner }: Partial<Owned>): VNode | null {
   if (!owner) return null;
   return (
     <p class="hint">
@@ -22,7 +21,7 @@ export function Owner({ owner }: Owned): VNode | null {
   );
 }
 
-export function ownerColumn<T>(ownerOf: (row: T) => Owned['owner']): Column<T> {
+export function ownerColumn<T>(ownerOf: (row: T) => Owned['owner'] | undefined): Column<T> {
   return {
     title: 'Owner',
     hint: 'Owner of the definitions file that manages it',

@@ -18,11 +18,10 @@ export function Clients({ clients }: { clients: string[] }): VNode | null {
   );
 }
 
-/** The defaults apply to the responses of earlier releases. */
-export function Problems({ problems = [] }: { problems: Problem[] }): VNode {
+export function Problems({ problems }: { problems: Problem[] }): VNode {
   return (
     <div>
-      {problems.map(({ level, text, advice = '', clients = [] }) => (
+      {problems.map(({ level, text, advice, clients }) => (
         <p key={advice || text} class={level === 'critical' ? 'error' : 'caution'}>
           <Prose text={text} /> <Prose text={advice} />
           <Clients clients={clients} />

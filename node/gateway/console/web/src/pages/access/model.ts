@@ -18,8 +18,8 @@ export interface User {
   roles: string[];
   is_disabled: boolean;
   has_password: boolean;
-  /** Null for a name that is not stored. A node of an earlier release omits it. */
-  origin?: 'local' | 'external' | 'unknown' | null;
+  /** Null for a name that is not stored. */
+  origin: 'local' | 'external' | 'unknown' | null;
   access_keys: number;
   /** Null if the nodes' defaults apply. */
   limits: { connections: number; requests_per_s: number; bytes_per_s: number } | null;

@@ -14,11 +14,11 @@ import { connections, credentials, limits, roles } from './users';
 type Permission = [host: string, patterns: Record<string, string> | null];
 
 export interface UserView extends User {
-  /** Whether a restore or an import left a password that nothing matches. */
+  /** Whether a restore or an import left a password that nothing matches. 0.3.0 omits it. */
   has_lost_password?: boolean;
   permissions: Permission[];
   /** The owners of the permissions, by virtual host. */
-  owners?: Record<string, string>;
+  owners: Record<string, string>;
   silent: number[];
 }
 
@@ -127,7 +127,7 @@ function Summary({ user }: { user: UserView }): VNode {
 
 export function UserDetails({ user, access }: { user: UserView; access: Access }): VNode {
   const { name } = user;
-  const owners = new Map(Object.entries(user.owners ?? {}));
+  const owners = new Map(Object.entries(user.owners));
   return (
     <>
       <Summary user={user} />

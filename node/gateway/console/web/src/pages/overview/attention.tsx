@@ -47,29 +47,22 @@ const SELF_EXPLANATORY = ['no_consumer', 'dead_letters', 'group_stopped'];
 
 export interface Finding {
   kind: string;
-  /** A node of an earlier release, behind the same load balancer, omits the optional fields. */
-  object?: keyof typeof OBJECTS;
-  title?: string;
-  advice?: string;
-  objects: { name: string; count: number; text?: string; clients?: string[] }[];
+  object: keyof typeof OBJECTS;
+  title: string;
+  advice: string;
+  objects: { name: string; count: number; text: string; clients: string[] }[];
   more: number;
-}
-
-function typeOf({ kind, object }: Finding): keyof typeof OBJECTS {
-  if (object) return object;
-  if (kind === 'subscription') return kind;
-  return kind.startsWith('group') ? 'group' : 'queue';
 }
 
 /** Returns the names that the findings link to on the page `path`. */
 export function linkedNames(findings: Finding[], path: string): Set<string> {
-  const matching = findings.filter((it) => OBJECTS[typeOf(it)].link('').split('?')[0] === path);
+  const matching = findings.filter((it) => OBJECTS[it.object].link('').split('?')[0] === path);
   return new Set(matching.flatMap(({ objects }) => objects.map(({ name }) => name)));
 }
 
 function Card({ finding }: { finding: Finding }): VNode {
-  const { kind, title = kind.replace('_', ' '), advice = '', objects, more } = finding;
-  const { link, ...defaults } = OBJECTS[typeOf(finding)];
+  const { kind, title, advice, objects, more } = finding;
+  const { link, ...defaults } = OBJECTS[finding.object];
   const noun = kind === 'no_consumer' ? 'waiting message' : defaults.noun;
   const list = kind === 'stuck' ? '/queues?sort=-moving' : defaults.list;
   return (
@@ -82,10 +75,10 @@ function Card({ finding }: { finding: Finding }): VNode {
               <Name name={object.name} />
             </a>{' '}
             {noun && object.count > 0 && <span>{plural(object.count, noun)}</span>}
-            {(!SELF_EXPLANATORY.includes(kind) || !!object.clients?.length) && (
+            {(!SELF_EXPLANATORY.includes(kind) || object.clients.length > 0) && (
               <p>
-                <Prose text={object.text ?? ''} />
-                <Clients clients={object.clients ?? []} />
+                <Prose text={object.text} />
+                <Clients clients={object.clients} />
               </p>
             )}
           </li>

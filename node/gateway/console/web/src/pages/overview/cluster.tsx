@@ -26,11 +26,11 @@ interface Problem extends Note {
   advice: string;
   for_s: number;
   /** Whether the notice above the page presents it. */
-  is_role?: boolean;
+  is_role: boolean;
 }
 
 export interface Cluster {
-  id?: string;
+  id: string;
   problems: Problem[];
   nodes: ClusterNode[];
   shards: number;

@@ -23,16 +23,13 @@ interface Overview extends BacklogLists {
   cluster: Cluster | null;
   topics: Totals;
   queues: Totals &
-    Record<'available' | 'leased' | 'scheduled' | 'dead_letters', number | null> & {
-      held?: number | null;
-    };
+    Record<'available' | 'leased' | 'scheduled' | 'held' | 'dead_letters', number | null>;
   groups: number;
   is_complete: boolean;
   silent: number[];
-  /** A node of an earlier release omits the optional fields. */
-  backups?: Backups | null;
-  grace?: Grace | null;
-  has_data?: boolean;
+  backups: Backups | null;
+  grace: Grace | null;
+  has_data: boolean;
 }
 
 /** Says that all is well only if current and complete figures show it. */

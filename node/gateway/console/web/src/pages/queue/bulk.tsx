@@ -6,7 +6,7 @@ import { useState } from 'preact/hooks';
 import { Dialog } from '../../components/action';
 import { useSession } from '../../session';
 import { DeleteMatching, DeleteMessages } from './delete';
-import { canRedrive, type Queue, type Selection } from './model';
+import type { Queue, Selection } from './model';
 import { RedriveForm } from './redrive';
 
 interface BulkProps {
@@ -59,7 +59,7 @@ export function Bulk({ queue, selection, scope, onChange, children }: BulkProps)
   return (
     <>
       <div class="toolbar">
-        {button('Redrive', canRedrive(queue) ? conflict : 'permission required')}
+        {button('Redrive', queue.can.redrive ? conflict : 'permission required')}
         {button('Delete', queue.can.delete ? undefined : 'permission required')}
         {children}
       </div>

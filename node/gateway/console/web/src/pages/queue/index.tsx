@@ -13,7 +13,7 @@ import { useQuery } from '../../router';
 import { useSession } from '../../session';
 import { QueueActions, Settings } from './actions';
 import { Messages } from './messages';
-import { canBrowse, length, type Queue } from './model';
+import { length, type Queue } from './model';
 import { Overview } from './overview';
 import { ActiveRedrive } from './redrives';
 import './queue.css';
@@ -67,14 +67,14 @@ function QueueTabs({ queue, revision }: { queue: Queue; revision: number }): VNo
   const { is_dead_letter, stats } = queue;
   // Decided once, so that the page does not switch tabs when the last dead letter is gone.
   const [hasDeadLetters] = useState(
-    is_dead_letter && canBrowse(queue) && !!stats && length(stats) > 0,
+    is_dead_letter && queue.can.browse && !!stats && length(stats) > 0,
   );
   const overview: Tab = ['Overview', () => <Overview queue={queue} />];
   const settings: Tab = ['Settings', () => <Settings queue={queue} />];
   const messages: Tab = [
     is_dead_letter ? 'Dead letters' : 'Messages',
     () =>
-      canBrowse(queue) ? (
+      queue.can.browse ? (
         <Contents>
           <Messages queue={queue} revision={revision} />
         </Contents>

@@ -11,9 +11,9 @@ export interface Stats {
   leased: number;
   scheduled: number;
   moving: number;
-  /** Expired messages that a grace period keeps. An earlier release omits this and `purged`. */
-  held?: number;
-  /** Dead letters that have no target. */
+  /** Expired messages that a grace period keeps. */
+  held: number;
+  /** Dead letters that have no target. 0.3.0 omits it. */
   kept?: number;
   bytes: number;
   /** The figures that `length_max` and `bytes_max` limit. */
@@ -29,7 +29,7 @@ export interface Stats {
   leases_ended: number;
   moved: number;
   dropped: number;
-  purged?: number;
+  purged: number;
   /** The mean time from the last delivery to the acknowledgement. */
   processing_ms: number | null;
 }
@@ -55,7 +55,7 @@ export interface Queue extends Owned {
   name: string;
   is_dead_letter: boolean;
   problems: Problem[];
-  grace?: Grace | null;
+  grace: Grace | null;
   /** Null if the queue's leader did not respond, like `redrives`. */
   stats: Stats | null;
   flow: { records_in: number; records_out: number } | null;
@@ -64,21 +64,14 @@ export interface Queue extends Owned {
   settings: Setting[];
   /** Newest first. */
   redrives: Redrive[] | null;
-  /** A node of an earlier release omits the optional fields. */
-  can: Record<'read' | 'write' | 'alter' | 'delete', boolean> & {
-    browse?: boolean;
-    redrive?: boolean;
-  };
+  can: Record<'read' | 'write' | 'alter' | 'delete' | 'browse' | 'redrive', boolean>;
 }
-
-export const canBrowse = ({ can }: Queue): boolean => can.browse ?? can.read;
-export const canRedrive = ({ can }: Queue): boolean => can.redrive ?? (can.read && can.write);
 
 export interface Message {
   id: string;
   offset: string;
   state: 'available' | 'leased' | 'scheduled' | 'moving' | 'kept';
-  is_held?: boolean;
+  is_held: boolean;
   sent_ms: number;
   /** The end of the lease or delay. */
   until_ms: number | null;

@@ -8,7 +8,7 @@ import { type Column, Table } from '../../components/table';
 import { Badges, ErrorText, Name, type Note } from '../../components/text';
 import { count, plural, time } from '../../format';
 import { useSession } from '../../session';
-import { canRedrive, type Queue, type Redrive } from './model';
+import type { Queue, Redrive } from './model';
 
 const LEVELS: Record<Redrive['status'], Note['level']> = {
   running: 'notice',
@@ -36,7 +36,7 @@ export function ActiveRedrive({ queue }: { queue: Queue }): VNode | null {
   const task = queue.redrives?.find((it) => it.is_active || !it.dry_run);
   if (!task || task.number === ended) return null;
   const verb = task.dry_run ? 'Preview: would redrive' : 'Redrove';
-  // After a failure, or below feature level 9, a redrive can end before its messages arrive.
+  // After a failure, a redrive can end before its messages arrive.
   const waiting = task.is_active ? 0 : Math.min(queue.stats?.moving ?? 0, task.moved);
   const cancel = (): Promise<void> =>
     post('queue/cancel-redrive', { name: queue.name, number: task.number }).then(
@@ -65,7 +65,7 @@ export function ActiveRedrive({ queue }: { queue: Queue }): VNode | null {
             </p>
             <button
               type="button"
-              disabled={!canRedrive(queue) || session?.write_refusal !== null}
+              disabled={!queue.can.redrive || session?.write_refusal !== null}
               onClick={cancel}
             >
               Cancel redrive

@@ -14,7 +14,7 @@ interface Queue {
   leased: number | null;
   scheduled: number | null;
   moving: number | null;
-  held?: number | null;
+  held: number | null;
   oldest_s: number | null;
   consumers: number | null;
   bytes: number | null;

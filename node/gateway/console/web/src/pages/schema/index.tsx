@@ -20,7 +20,7 @@ interface Subject {
   compatibility: string;
   mode: string;
   converters: ({ from: string; to: string; patch: Content } & Owned)[];
-  settings_owner?: string | null;
+  settings_owner: string | null;
   can: { read: boolean };
 }
 

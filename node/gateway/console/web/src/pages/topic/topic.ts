@@ -14,7 +14,7 @@ export interface Flow {
 }
 
 export interface Topic extends Owned {
-  grace?: Grace | null;
+  grace: Grace | null;
   partitions: number;
   /** The number of partitions whose leaders did not respond. */
   unavailable: number;
