@@ -463,10 +463,6 @@ impl<Q: QueueOperations> Consumer<Q> {
             None => false,
         };
         let failed = failed && !has_excess;
-        if !self.attachment.is_stored() {
-            // Its detach releases nothing, so a standby consumer would overtake these messages.
-            self.release_unsettled(failed).await;
-        }
         let departure = if failed { Departure::closed(None, true) } else { Departure::INTERRUPTED };
         match self.queues.detach(&self.attachment, departure).await {
             Ok(true) => return,

@@ -218,9 +218,7 @@ impl Sample {
     pub(super) fn queue_stats(&self, queue: u64, before: Option<&Self>) -> Option<QueueStats> {
         let earlier = before.and_then(|before| before.queue(queue));
         let (queue, bytes) = self.queue(queue)?;
-        // Earlier releases do not report `moved`.
-        let is_stalled = queue.moved.is_some()
-            && earlier.is_some_and(|(it, _)| it.moving > 0 && it.moved == queue.moved);
+        let is_stalled = earlier.is_some_and(|(it, _)| it.moving > 0 && it.moved == queue.moved);
         Some(QueueStats {
             available: queue.available,
             leased: queue.leased,
@@ -236,7 +234,7 @@ impl Sample {
         })
     }
 
-    /// Returns the outcomes of a queue's recent deliveries. Earlier releases report none.
+    /// Returns the outcomes of a queue's recent deliveries.
     pub(super) fn outcomes(&self, queue: u64) -> Outcomes {
         let found = self.queue(queue).and_then(|(queue, _)| queue.progress.clone());
         let progress = found.unwrap_or_default();

@@ -106,8 +106,7 @@ async fn ask(
     let mut peer = services.node.router.peer(node)?;
     let mut parts = peer.activity(ActivityRequest { clients_of }).await.ok()?.into_inner();
     let mut all = Vec::new();
-    // An earlier release sends its statistics instead.
-    while let Some(part) = parts.message().await.ok()?.filter(|part| !part.clients.is_empty()) {
+    while let Some(part) = parts.message().await.ok()? {
         all.push(part);
     }
     Some(all)

@@ -76,8 +76,7 @@ impl Session {
     /// Declares whether a token with a user's name gets that user's roles and permissions.
     ///
     /// # Errors
-    /// The user does not exist or must stay local, the feature level is too low, or the catalog is
-    /// unavailable.
+    /// The user does not exist or must stay local, or the catalog is unavailable.
     #[boxed]
     pub async fn set_user_origin(&self, name: String, origin: Origin) -> Result<(), Error> {
         let detail = || format!("origin={}", origin.name());
@@ -118,10 +117,6 @@ impl Session {
         let detail = || "password=imported".to_owned();
         let call = self.caller.start_with(Verb::AlterUser, &name, detail)?;
         let call = call.ensure(self.caller.client.may_create_credentials(&name))?;
-        let call = call.ensure(self.services.queues.check_amqp_level("an imported password"))?;
-        let is_md5 = kontiki_access::parse_imported(hash).is_some_and(|it| it.md5.is_some());
-        let level = is_md5.then(|| self.check_definitions_level("an MD5 password hash"));
-        let call = call.ensure(level.unwrap_or(Ok(())))?;
         let result = self.caller.auth.import_password(name, hash).await;
         call.finish(result)
     }

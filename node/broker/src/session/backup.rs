@@ -108,7 +108,7 @@ impl Session {
     /// Records that the backup of this point in time has been stored completely.
     ///
     /// # Errors
-    /// The feature level is too low, the time is not positive, or the catalog is unavailable.
+    /// The time is not positive, or the catalog is unavailable.
     #[boxed]
     pub async fn record_backup(&self, time_ms: i64) -> Result<(), Error> {
         let detail = || format!("time_ms={time_ms}");

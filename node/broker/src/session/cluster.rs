@@ -202,8 +202,8 @@ impl Session {
     /// Adds shards and waits until they serve, or only returns the plan. Idempotent.
     ///
     /// # Errors
-    /// The number is out of range, the feature level is too low, nodes or the catalog are
-    /// unavailable, or the shards do not start in time.
+    /// The number is out of range, nodes or the catalog are unavailable, or the shards do not
+    /// start in time.
     #[boxed]
     pub async fn add_shards_with(&self, request: AddShards) -> Result<AddedShards, Error> {
         let AddShards { total, per_node, dry_run } = request;
@@ -228,7 +228,7 @@ impl Session {
     /// Selects the replica moves that the cluster starts by itself.
     ///
     /// # Errors
-    /// The feature level is too low, or the catalog is unavailable.
+    /// The catalog is unavailable.
     #[boxed]
     pub async fn set_autopilot(&self, mode: AutopilotMode) -> Result<(), Error> {
         let detail = || format!("mode={}", mode.name());

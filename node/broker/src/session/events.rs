@@ -8,9 +8,8 @@ use kontiki_events::event::{Event, METADATA_PREFIX, NewEvent};
 use kontiki_events::request::{
     Append, AppendOutcome, Expected, LimitChanges, Page, Poll, Polled, Read, StreamRow, Writer,
 };
-use kontiki_events::{Turn, conflict_error, has_rules, limits_in, store_name};
+use kontiki_events::{Turn, conflict_error, limits_in, store_name};
 use kontiki_shards::{Code, Error, boxed};
-use kontiki_state::catalog::FeatureLevel;
 use kontiki_storage::id::NodeId;
 
 use crate::counters::Verb;
@@ -235,14 +234,6 @@ impl Session {
         }
     }
 
-    /// Refuses access rules that would not be enforced.
-    fn check_rules_level(&self, metadata: &[u8]) -> Result<(), Error> {
-        if !self.caller.auth.is_enabled() || !has_rules(metadata) {
-            return Ok(());
-        }
-        self.services.node.require_level(FeatureLevel::STREAM_RULES, "$acl in stream metadata")
-    }
-
     /// Starts a call that alters or deletes a stream.
     fn start_stream_change(
         &self,
@@ -266,10 +257,8 @@ impl Session {
             return Ok(None);
         }
         let verb = Verb::AlterStream;
-        let checked = metadata_events(append).try_for_each(|(stream, data)| {
-            self.authorize_change(verb, store, stream)?;
-            self.check_rules_level(data)
-        });
+        let checked = metadata_events(append)
+            .try_for_each(|(stream, _)| self.authorize_change(verb, store, stream));
         let entries = metadata_events(append)
             .map(|(stream, data)| (store, alter_detail(stream, limits_in(data))));
         Call::for_objects(&self.caller, verb, entries).ensure(checked).map(Some)

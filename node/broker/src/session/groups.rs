@@ -10,8 +10,7 @@ use kontiki_groups::coordinator::{
 };
 use kontiki_groups::membership::{Join, Membership};
 use kontiki_groups::offsets::{CommitOrder, Lag, Offset, Position};
-use kontiki_shards::{Error, Kind as ErrorKind, Routing, boxed};
-use kontiki_state::catalog::FeatureLevel;
+use kontiki_shards::{Error, Routing, boxed};
 use kontiki_storage::id::NodeId;
 
 use crate::activity::GroupUse;
@@ -79,21 +78,13 @@ impl Session {
             self.caller.authorize_for(Verb::JoinGroup, Right::Read, Kind::Topic, topic)?;
         }
         let client = &self.caller.client;
-        let pattern = subscription.pattern.as_mut().filter(|_| !client.may_do_everything());
-        let Some(pattern) = pattern else { return Ok(()) };
-        if self.has_feature_level(FeatureLevel::PATTERN_READER) {
+        if let Some(pattern) = &mut subscription.pattern
+            && !client.may_do_everything()
+        {
             let (user, roles) = (client.principal().name().to_owned(), client.roles().to_vec());
             pattern.reader = Some(Box::new(PatternUser { user, roles }));
-            return Ok(());
         }
-        // An older release's group coordinator ignores permissions when it matches a pattern. So
-        // require that the client may read every matching topic.
-        let may_read = |topic: &str| client.allowed(Right::Read, Kind::Topic, topic);
-        self.services.groups.check_pattern(pattern, may_read).inspect_err(|error| {
-            if error.kind == ErrorKind::Denied {
-                self.caller.audit_denial(Verb::JoinGroup.name(), Kind::Topic.name(), &pattern.text);
-            }
-        })
+        Ok(())
     }
 
     /// Makes the client a member of a group for as long as it is connected.

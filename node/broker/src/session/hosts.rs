@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use kontiki_access::{Kind, Pattern, Permission, Right, Scope};
 use kontiki_queues::DeleteIf;
-use kontiki_shards::{Code, DeclarationTurn, Error, RetryPolicy, boxed};
+use kontiki_shards::{DeclarationTurn, Error, RetryPolicy, boxed};
 use kontiki_state::catalog::{
     CatalogVersion, Command, Component, FeatureLevel, Parameter, ParameterKey, host, validate_name,
 };
@@ -94,12 +94,11 @@ impl Session {
     /// Whether a virtual host exists.
     ///
     /// # Errors
-    /// Fails if the node is not ready, or if the cluster's feature level is too low for virtual
-    /// hosts.
+    /// Fails if the node is not ready.
     pub fn has_host(&self, name: &str) -> Result<bool, Error> {
         let catalog = &self.services.node.catalog;
-        self.services.queues.check_amqp_level("a virtual host")?;
-        let found = catalog.read(|catalog| catalog.parameters().has_host(name));
+        // Even an empty catalog has `/`.
+        let found = catalog.read(|it| it.cluster().is_some() && it.parameters().has_host(name));
         if found {
             return Ok(true);
         }
@@ -142,13 +141,8 @@ impl Session {
         if matches!(component, Component::Policy | Component::OperatorPolicy) {
             call = call.ensure(self.check_policy_routes(verb, &parameter))?;
         }
-        let result = async {
-            if needs_backtracking(&parameter)? {
-                self.check_definitions_level("a pattern with look-around or other PCRE syntax")?;
-            }
-            self.change_parameters(Command::SetParameter(parameter)).await
-        };
-        call.finish(result.await)
+        let call = call.ensure(check_patterns(&parameter))?;
+        call.finish(self.change_parameters(Command::SetParameter(parameter)).await)
     }
 
     /// Deletes a parameter, if it exists. A virtual host is deleted with everything in it.
@@ -218,7 +212,6 @@ impl Session {
     /// that Kafka's rules refuse gets the virtual host's prefix.
     #[must_use]
     pub fn stream_topic(&self, host: &str, name: &str) -> String {
-        let may_map = self.has_feature_level(FeatureLevel::RABBITMQ_RESOURCES);
         let native = host::native(host, name);
         self.services.node.catalog.read(|catalog| {
             if let Some(topic) = catalog.amqp_topic(&native) {
@@ -227,7 +220,7 @@ impl Session {
             let is_refused = validate_name(name).is_err()
                 || kontiki_topics::is_internal_topic(name)
                 || catalog.colliding(name).any(|it| it.queue.is_none());
-            if is_refused && may_map { host::prefix(host) + name } else { native.to_string() }
+            if is_refused { host::prefix(host) + name } else { native.to_string() }
         })
     }
 
@@ -333,7 +326,7 @@ impl Session {
     #[must_use]
     pub fn is_adoptable(&self, queue: u64) -> bool {
         let first = self.services.node.catalog.read(|it| it.cluster()?.adopts_from);
-        self.has_feature_level(FeatureLevel::OWNED_DEFINITIONS) && queue >= first.unwrap_or(0)
+        queue >= first.unwrap_or(0)
     }
 
     /// Returns a unique name that cannot be guessed.
@@ -342,17 +335,7 @@ impl Session {
         self.services.node.random_name()
     }
 
-    /// Rejects a form of definition that nodes of earlier releases would misread.
-    pub(super) fn check_definitions_level(&self, what: &str) -> Result<(), Error> {
-        self.services.node.validate_level(
-            FeatureLevel::RABBITMQ_DEFINITIONS,
-            what,
-            Code::UNSUPPORTED,
-        )
-    }
-
     async fn change_parameters(&self, command: Command) -> Result<(), Error> {
-        self.services.queues.check_amqp_level("a virtual host")?;
         let node = &self.services.node;
         node.propose_to_catalog(command, RetryPolicy::IfNotApplied, node.default_deadline())
             .await
@@ -424,13 +407,13 @@ impl Session {
     }
 }
 
-/// Compiles the patterns of a parameter, and returns whether one of them needs backtracking.
-fn needs_backtracking(Parameter { key, value }: &Parameter) -> Result<bool, Error> {
+/// Checks that the patterns of a parameter compile.
+fn check_patterns(Parameter { key, value }: &Parameter) -> Result<(), Error> {
     match key.component {
-        Component::Permission => Ok(Permission::parse(value)?.needs_backtracking()),
+        Component::Permission => drop(Permission::parse(value)?),
         Component::Policy | Component::OperatorPolicy => {
             let policy: Value = serde_json::from_str(value).unwrap_or_default();
-            Ok(Pattern::new(policy["pattern"].as_str().unwrap_or_default())?.needs_backtracking())
+            Pattern::new(policy["pattern"].as_str().unwrap_or_default())?;
         }
         Component::Host
         | Component::Limit
@@ -438,6 +421,7 @@ fn needs_backtracking(Parameter { key, value }: &Parameter) -> Result<bool, Erro
         | Component::Global
         | Component::Owner
         | Component::TopicPermission
-        | Component::User => Ok(false),
+        | Component::User => {}
     }
+    Ok(())
 }

@@ -3,9 +3,9 @@
 use kontiki_access::{Kind, Right};
 use kontiki_shards::options::GroupOptions;
 use kontiki_shards::{Error, RetryPolicy, boxed};
+use kontiki_state::catalog::Command;
 use kontiki_state::catalog::configs::{ConfigChanges, ConfigResource, Configs};
 use kontiki_state::catalog::kafka::KafkaCommand;
-use kontiki_state::catalog::{Command, FeatureLevel};
 
 use crate::counters::Verb;
 use crate::session::Session;
@@ -46,8 +46,7 @@ impl Session {
     /// their names and values. The change is in effect on every node on return.
     ///
     /// # Errors
-    /// The group name is invalid, the feature level is too low, too many groups have configs, or
-    /// the catalog is unavailable.
+    /// The group name is invalid, too many groups have configs, or the catalog is unavailable.
     #[boxed]
     pub async fn alter_kafka_configs(
         &self,
@@ -77,11 +76,7 @@ impl Session {
             // Checks the name.
             self.services.groups.shard_of(name)?;
         }
-        if changes.values().any(Option::is_some) {
-            node.require_level(FeatureLevel::KAFKA_CONFIGS, "configs of groups and brokers")?;
-        }
-        // Below the feature level, there is nothing to delete.
-        if !node.supports(FeatureLevel::KAFKA_CONFIGS) || validate_only || changes.is_empty() {
+        if validate_only || changes.is_empty() {
             return Ok(());
         }
         let command = KafkaCommand::AlterConfigs { resource, name: name.to_owned(), changes };

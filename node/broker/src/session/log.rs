@@ -239,8 +239,8 @@ impl Session {
     /// has an intact copy of it.
     ///
     /// # Errors
-    /// The partition does not exist, the batch is not lost, the feature level is too low, or the
-    /// leader does not respond in time.
+    /// The partition does not exist, the batch is not lost, or the leader does not respond in
+    /// time.
     #[boxed]
     pub async fn skip_damaged(
         &self,

@@ -104,7 +104,7 @@ impl Session {
     /// Starts the moves that distribute the partitions evenly over the shards.
     ///
     /// # Errors
-    /// The feature level is too low, or the catalog is unavailable.
+    /// The catalog is unavailable.
     #[boxed]
     pub async fn rebalance_partitions(&self, dry_run: bool) -> Result<PartitionRebalance, Error> {
         let detail = || format!("dry_run={dry_run}");

@@ -94,14 +94,6 @@ impl Session {
         call.finish(Box::pin(self.readable_schema(key, Some(subject))).await)
     }
 
-    /// Checks that a subject's name can select a context.
-    ///
-    /// # Errors
-    /// The cluster's feature level is too low, or is not known yet.
-    pub fn check_schema_contexts(&self) -> Result<(), Error> {
-        self.services.schemas.check_contexts()
-    }
-
     /// Returns a Protobuf schema as a `FileDescriptorProto` in base64; `None` for other formats.
     ///
     /// # Errors

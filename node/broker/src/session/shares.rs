@@ -43,7 +43,7 @@ impl Session {
     /// Checks that the client may be a member of a share group.
     ///
     /// # Errors
-    /// Permission is denied, the name is invalid, or the feature level is too low.
+    /// Permission is denied, or the name is invalid.
     pub fn check_share_member(&self, group: &str) -> Result<(), Error> {
         self.caller.check(Verb::ShareFetch, group)?;
         self.services.groups.check_share(group)

@@ -248,13 +248,6 @@ impl Session {
         after: &str,
         limit: u32,
     ) -> Result<(Vec<TopicSummary>, bool), Error> {
-        // The dry run of a released link sends this request to its standby, and needs an answer.
-        if (self.caller.protocol, prefix, after, limit) == (crate::Protocol::Grpc, "", "", 0)
-            && self.services.node.catalog.read(|it| it.is_restoring() && it.standby().is_some())
-        {
-            let empty = self.caller.admit_client().map(|()| (Vec::new(), false));
-            return self.caller.finish(Verb::ListTopics, empty);
-        }
         let call = self.caller.start(Verb::ListTopics, "")?;
         let visible = self.visible_names();
         let result = self.services.topics.list_topics(prefix, after, limit, &visible);
@@ -264,7 +257,7 @@ impl Session {
     /// Returns the first grace periods whose names follow `after`.
     ///
     /// # Errors
-    /// The feature level is too low, or a shard is unavailable.
+    /// A shard is unavailable.
     #[boxed]
     pub async fn describe_grace(&self, after: &str) -> Result<GracePage, Error> {
         let call = self.caller.start(Verb::DescribeGrace, "")?;
@@ -274,7 +267,7 @@ impl Session {
     /// Ends grace periods, or lets a queue deliver its expired messages.
     ///
     /// # Errors
-    /// The name is unknown, the feature level is too low, or the catalog is unavailable.
+    /// The name is unknown, or the catalog is unavailable.
     #[boxed]
     pub async fn change_grace(&self, request: GraceRequest<'_>) -> Result<(), Error> {
         let call = match request {

@@ -2,18 +2,17 @@
 
 use std::time::Duration;
 
-use kontiki_state::catalog::{FeatureRange, plan};
+use kontiki_state::catalog::plan;
 use kontiki_state::settings::Overrides;
 use kontiki_storage::id::{NodeId, ShardId};
-use kontiki_storage::memory::Disk;
 
 use super::backups::back_up;
 use super::cluster::three_nodes;
 use super::groups::offset;
-use super::node::{TestNode, eventually, node, node_of_release, record};
+use super::node::{TestNode, eventually, node, record};
 use crate::cluster::AddShards;
 use crate::groups::coordinator::Committer;
-use crate::{Code, FeatureLevel, Kind, Options, Routing};
+use crate::{Code, Kind, Options, Routing};
 
 /// Enough groups that some would map to another shard if the added ones counted.
 const GROUPS: u64 = 12;
@@ -79,16 +78,6 @@ async fn a_dry_run_a_repeat_and_a_decrease_change_nothing() {
     let refused = node.session.add_shards(3).await.unwrap_err();
     assert_eq!((refused.kind, refused.code), (Kind::Invalid, Code::SHARD_COUNT));
     assert_eq!(node.session.describe_cluster().await.unwrap().shards.len(), 1 + 4);
-}
-
-#[tokio::test(start_paused = true)]
-async fn shards_are_added_only_after_the_feature_level_is_raised() {
-    let newest = FeatureLevel(FeatureLevel::ADD_SHARDS.0 - 1);
-    let features = FeatureRange { oldest: FeatureLevel::OLDEST, newest };
-    let old = Box::pin(node_of_release(features, Disk::new(), Options::default())).await;
-    eventually("the node is ready", || old.broker.is_ready().is_ok()).await;
-    assert_eq!(old.session.add_shards(2).await, Ok(2));
-    assert_eq!(old.session.add_shards(3).await.unwrap_err().code, Code::UNSUPPORTED);
 }
 
 #[tokio::test]

@@ -239,9 +239,9 @@ async fn users_roles_and_rules_are_restored_without_secrets() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_restored_user_stays_local_below_the_level_that_stores_it() {
+async fn a_restored_user_stays_local_without_its_password() {
     use kontiki_state::catalog::{FeatureLevel, FeatureRange};
-    let newest = FeatureLevel(FeatureLevel::LOCAL_USERS.0 - 1);
+    let newest = FeatureLevel::FLOOR;
     let start = async || {
         let features = FeatureRange { newest, ..FeatureRange::THIS_RELEASE };
         let node = node_of_release(features, crate::testing::Disk::new(), Options::default()).await;
@@ -262,10 +262,6 @@ async fn a_restored_user_stays_local_below_the_level_that_stores_it() {
         let login = Credentials::Password { name: "ops", password };
         assert!(authenticator(&new).authenticate(login, None).await.is_err());
     }
-    eventually("health warns", || {
-        new.broker.overview().problems.iter().any(|it| it.kind.name() == "users_in_doubt")
-    })
-    .await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -281,7 +277,7 @@ async fn a_restore_gives_no_certificate_the_rights_of_a_password() {
         let auth = authenticator(node);
         ["device", "ops"].map(|name| auth.authenticate_certificate(name, None).is_ok())
     };
-    let (earlier, marked) = (FeatureLevel::LOCAL_USERS, FeatureLevel::LOST_PASSWORDS);
+    let (earlier, marked) = (FeatureLevel::FLOOR, FeatureLevel::LOST_PASSWORDS);
     for (from, to) in [(marked, marked), (earlier, marked), (earlier, earlier)] {
         let (old, new) = (start(from).await, start(to).await);
         old.session.create_user(user("ops", "reader")).await.unwrap();

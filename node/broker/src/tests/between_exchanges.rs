@@ -1,14 +1,11 @@
 //! Filters on exchange-to-exchange bindings.
 
-use kontiki_state::catalog::{FeatureLevel, FeatureRange};
-use kontiki_storage::memory::{CrashRetention, Disk};
-
 use super::exchanges::{bind, bodies, bound, copies, exchange, publication, publish, queue};
-use super::node::{TestNode, eventually, node, node_of_release, node_on};
+use super::node::{TestNode, node};
+use crate::Code;
 use crate::exchanges::{
     BindingSpec, BindingTarget, ExchangeKind, FilterText, Language, Publication,
 };
-use crate::{Code, Error, Kind, Options};
 
 fn filtered(source: &str, destination: &str, key: &str, text: &str) -> BindingSpec {
     let filter = Some(FilterText { language: Language::Cel, text: text.to_owned() });
@@ -58,42 +55,4 @@ async fn a_filter_between_exchanges_drops_messages_that_do_not_match() {
     assert_eq!(node.session.delete_exchange("big", false).await, Ok(3));
     let sent = vec![publication("n.deep", "{\"n\": 501}")];
     assert_eq!(copies(&publish(&node, "all", sent).await), [1]);
-}
-
-/// Tries to create an exchange-to-exchange binding with a filter.
-async fn try_bind(node: &TestNode) -> Result<bool, Error> {
-    node.session.bind(filtered("a", "b", "", "true")).await
-}
-
-#[tokio::test(start_paused = true)]
-async fn filters_between_exchanges_require_feature_level_2() {
-    let (oldest, newest) = (FeatureLevel(1), FeatureLevel(1));
-    let old = FeatureRange { oldest, newest };
-    let old = node_of_release(old, Disk::new(), Options::default()).await;
-    eventually("the node is ready", || old.broker.is_ready().is_ok()).await;
-    for name in ["a", "b"] {
-        exchange(&old, name, ExchangeKind::Fanout).await;
-    }
-    let error = try_bind(&old).await.expect_err("at level 1");
-    assert_eq!((error.kind, error.code), (Kind::Invalid, Code(3)));
-    assert!(error.detail.contains("feature level is 1, expected at least 2 "), "{error}");
-    let error = old.session.raise_feature_level(None).await.expect_err("an old node");
-    assert_eq!((error.kind, error.code), (Kind::Conflict, Code(207)));
-    assert!(error.detail.starts_with("node 1 supports feature levels 1 to 1"), "{error}");
-
-    // Restart the node with the new release. The binding is still rejected until the cluster's
-    // feature level is raised.
-    old.disk.faults().crash(CrashRetention::SYNCED);
-    let node = node_on(old.disk.clone(), Options::default()).await;
-    eventually("the node is ready", || node.broker.is_ready().is_ok()).await;
-    assert_eq!(try_bind(&node).await.expect_err("still at level 1").code, Code(3));
-    let mut tries = 0;
-    while node.session.raise_feature_level(None).await != Ok(FeatureLevel::NEWEST.0) {
-        tries += 1;
-        assert!(tries < 1_000, "the level is not raised");
-        tokio::time::sleep(std::time::Duration::from_millis(10)).await;
-    }
-    assert_eq!(try_bind(&node).await, Ok(true));
-    let lowered = node.session.raise_feature_level(Some(1)).await;
-    assert_eq!(lowered.expect_err("the level cannot be lowered").code, Code(208));
 }

@@ -238,7 +238,7 @@ async fn the_name_of_a_queue_that_is_reported_as_deleted_is_free() {
 #[tokio::test(start_paused = true)]
 async fn consumers_keep_their_roles_when_the_feature_level_is_raised() {
     let (disk, old) =
-        (Disk::new(), FeatureRange { newest: FeatureLevel(8), ..FeatureRange::THIS_RELEASE });
+        (Disk::new(), FeatureRange { newest: FeatureLevel::FLOOR, ..FeatureRange::THIS_RELEASE });
     let node = node_of_release(old, disk.clone(), Options::default()).await;
     eventually("the node is ready", || node.broker.is_ready().is_ok()).await;
     node.declare("q", &[SINGLE, AUTO_DELETE, LONG_LEASES]).await;

@@ -2,20 +2,17 @@
 //! timeouts has unit tests with explicit times.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_storage::memory::Device;
 use tokio::time::Instant;
 
-use super::cluster::{TestCluster, three_nodes_at};
 use super::node::{TestNode, eventually, node};
 use crate::queues::{
     Action, Attachment, BreakerState, Create, Departure, Description, Message, NewMessage, Receive,
     Send, Settle,
 };
 use crate::transactions::unit::{IdempotencyKey, Unit, UnitWrite};
-use crate::{Code, Error, FeatureLevel, Kind, Options};
+use crate::{Code, Error, Kind};
 
 impl TestNode {
     pub(super) async fn declare(&self, name: &str, settings: &[(&str, &str)]) -> String {
@@ -287,105 +284,5 @@ async fn queue_names_are_generated_and_queue_gauges_are_exported() {
     for (name, available) in [(&names[0], 0), (&names[1], 1)] {
         let line = format!("broker_queue_available{{queue=\"{name}\"}} {available}");
         assert!(page.lines().any(|one| one == line), "{line} in {page}");
-    }
-}
-
-/// Starts a cluster whose leaders have consumers only in memory.
-async fn cluster_at_level_8() -> TestCluster {
-    three_nodes_at(FeatureLevel(8), Options::default()).await
-}
-
-#[tokio::test]
-async fn a_higher_priority_does_not_take_over_while_a_lease_is_being_stored() {
-    let cluster = cluster_at_level_8().await;
-    cluster.nodes[&1].declare("q", &[("single_active_consumer", "true")]).await;
-    for body in ["1", "2"] {
-        cluster.nodes[&1].send_text("q", body).await;
-    }
-    let leader = &cluster.nodes[&cluster.leader("q")];
-    eventually("the leader knows the queue", || !leader.is_deleted("q")).await;
-    leader.disk.faults().set_sync_delay(Device::Rows, Duration::from_millis(600));
-    let high = async {
-        tokio::time::sleep(Duration::from_millis(200)).await;
-        leader.consume("q", ("high", 1), 1_500).await
-    };
-    let (low, high) = tokio::join!(leader.consume("q", ("low", 0), 20_000), high);
-    assert_eq!((bodies(low), bodies(high)), (vec!["1".into()], vec![]));
-}
-
-/// Attaches consumer `a` to a new queue `q`, isolates the queue's leader, and attaches `b` at the
-/// next leader. Returns the deposed leader, another node, and `a`.
-async fn depose_leader(
-    cluster: &TestCluster,
-    settings: &[(&str, &str)],
-    sole: bool,
-) -> (u32, u32, Arc<Attachment>) {
-    cluster.nodes[&1].declare("q", settings).await;
-    let a = cluster.nodes[&1].connect("a", sole).await.expect("the queue has no consumer");
-    for node in cluster.nodes.values() {
-        eventually("the node knows the queue", || !node.is_deleted("q")).await;
-    }
-    let deposed = cluster.leader("q");
-    let other = deposed % 3 + 1;
-    cluster.cut(deposed);
-    cluster.nodes[&other].connect("b", false).await.expect("the new leader does not know `a`");
-    (deposed, other, a)
-}
-
-async fn heal_soon(cluster: &TestCluster, node: u32) {
-    tokio::time::sleep(Duration::from_millis(200)).await;
-    cluster.heal(node);
-}
-
-#[tokio::test]
-async fn a_deposed_leader_does_not_delete_a_queue_that_is_in_use() {
-    let cluster = cluster_at_level_8().await;
-    let (deposed, other, a) = depose_leader(&cluster, &[("auto_delete", "true")], false).await;
-    let cancel =
-        cluster.nodes[&deposed].broker.services.queues.detach(&a, Departure::CANCELED, true);
-    let _ = tokio::join!(cancel, heal_soon(&cluster, deposed));
-    // Leave time for the cleanup task's next rounds.
-    tokio::time::sleep(Duration::from_millis(1_500)).await;
-    assert!(!cluster.nodes[&other].is_deleted("q"));
-}
-
-#[tokio::test]
-async fn a_deposed_leader_does_not_reject_a_consumer_of_its_successor() {
-    let cluster = cluster_at_level_8().await;
-    let (deposed, ..) = depose_leader(&cluster, &[], true).await;
-    let node = &cluster.nodes[&deposed];
-    let b = Attachment::new("q", "b", 0, false);
-    let (attached, received, ()) = tokio::join!(
-        node.session.attach(&b),
-        node.consume("q", ("b", 0), 0),
-        heal_soon(&cluster, deposed)
-    );
-    for error in [attached.err(), received.err()].into_iter().flatten() {
-        assert!(error.is_retryable(), "{error}");
-    }
-}
-
-#[tokio::test]
-async fn an_interrupted_automatic_deletion_does_not_block_the_queue() {
-    let cluster = cluster_at_level_8().await;
-    cluster.nodes[&1].declare("q", &[("auto_delete", "true")]).await;
-    let a = cluster.nodes[&1].connect("a", false).await.expect("the queue exists");
-    let leader = cluster.leader("q");
-    let node = &cluster.nodes[&leader];
-    eventually("the leader knows the queue", || !node.is_deleted("q")).await;
-    let followers = [leader % 3 + 1, (leader + 1) % 3 + 1];
-    followers.into_iter().for_each(|follower| cluster.stall(follower));
-    tokio::time::sleep(Duration::from_millis(1_500)).await;
-
-    let cancel = node.broker.services.queues.detach(&a, Departure::CANCELED, true);
-    assert!(futures_util::FutureExt::now_or_never(cancel).is_none(), "there is no quorum");
-    followers.into_iter().for_each(|follower| cluster.heal(follower));
-    // The queue must either be deleted or accept consumers.
-    let deadline = Instant::now() + Duration::from_secs(30);
-    while let Err(error) = node.session.attach(&Attachment::new("q", "b", 0, false)).await
-        && !node.is_deleted("q")
-    {
-        assert!(Instant::now() < deadline, "{error}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }

@@ -4,15 +4,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use kontiki_state::catalog::{FeatureLevel, FeatureRange};
-use kontiki_storage::memory::{CrashRetention, Disk};
+use kontiki_storage::memory::Disk;
 use tokio::time::sleep;
 
 use super::backups::{StoredBackup, back_up};
 use super::failures::headers;
-use super::node::{BEGIN_MS, TestNode, eventually, node, node_at, node_of_release, node_on};
+use super::node::{BEGIN_MS, TestNode, node, node_at};
 use crate::Code;
-use crate::options::Options;
 use crate::queues::{Action, Message, Receive, Redrive, Settle, sequence_of};
 
 const FIRST_ID: &str = "kontiki.dlq.message-id";
@@ -175,29 +173,4 @@ async fn webhook_ids_differ_between_clusters_and_survive_restores() {
     let seen = headers(&west.receive_one("dead").await);
     assert_eq!(seen[FIRST_ID], seen["kontiki.dlq.original-id"], "only links get qualified ids");
     assert!(!seen.contains_key("kontiki.dlq.qualified"));
-}
-
-#[tokio::test(start_paused = true)]
-async fn messages_from_before_an_upgrade_keep_their_webhook_ids() {
-    let newest = FeatureLevel(FeatureLevel::QUALIFIED_IDS.0 - 1);
-    let features = FeatureRange { newest, ..FeatureRange::THIS_RELEASE };
-    let old = Box::pin(node_of_release(features, Disk::new(), Options::default())).await;
-    eventually("the node is ready", || old.broker.is_ready().is_ok()).await;
-    old.create_queue("dead", &[]).await;
-    old.create_queue("jobs", &[("dead_letter", "dead")]).await;
-    old.send_one("jobs", vec![1]).await;
-    old.send_one("jobs", vec![2]).await;
-    let mut ids = vec![post(&old).await];
-
-    old.disk.faults().crash(CrashRetention::SYNCED);
-    let node = Box::pin(node_on(old.disk.clone(), Options::default())).await;
-    eventually("the node is ready", || node.broker.is_ready().is_ok()).await;
-    while node.session.raise_feature_level(None).await.is_err() {
-        sleep(Duration::from_millis(10)).await;
-    }
-    node.send_one("jobs", vec![3]).await;
-    ids.extend([post(&node).await, post(&node).await]);
-    assert_eq!(ids[..2], ["2-0", "2-1"]);
-    assert!(ids[2].starts_with("2-2_"), "{ids:?}");
-    assert_eq!(post_again(&node, 3, &[]).await, ids);
 }

@@ -90,7 +90,7 @@ async fn a_store_that_is_not_in_the_backup_jumps_too_but_a_topic_does_not() {
 
 #[tokio::test(start_paused = true)]
 async fn positions_continue_while_the_previous_release_must_read_the_store() {
-    let features = FeatureRange { newest: FeatureLevel(11), ..FeatureRange::THIS_RELEASE };
+    let features = FeatureRange { newest: FeatureLevel::FLOOR, ..FeatureRange::THIS_RELEASE };
     let start = async || {
         let node = Box::pin(node_of_release(features, Disk::new(), Options::default())).await;
         eventually("the node is ready", || node.broker.is_ready().is_ok()).await;

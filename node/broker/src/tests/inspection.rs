@@ -1,13 +1,11 @@
 //! Scans and summaries of queues, and deleting messages by their ids.
 
 use bytes::Bytes;
-use kontiki_state::catalog::FeatureRange;
-use kontiki_storage::memory::Disk;
 
-use super::node::{TestNode, eventually, node, node_of_release};
+use super::node::{TestNode, node};
 use crate::inspection::{Deleted, GROUPS_MAX, IDS_MAX, QueueScan};
 use crate::queues::{Action, DeliveryState, Language, NewMessage, Redrive, Settle, offset_of};
-use crate::{Code, FeatureLevel, Listener, Options, Protocol, testing};
+use crate::{Code, Listener, Protocol, testing};
 
 fn numbered(numbers: std::ops::Range<u32>) -> Vec<NewMessage> {
     let body = |number: u32| Bytes::from(format!("{{\"n\": {number}}}"));
@@ -175,18 +173,6 @@ async fn only_ids_of_this_queue_and_era_delete_messages() {
         assert_eq!(error.code, Code::INVALID_FIELD, "{error}");
     }
     assert_eq!(ids(&node, scan("")).await, [&*current[0], &*current[2]]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn only_deletion_requires_the_feature_level() {
-    let features = FeatureRange { newest: FeatureLevel(7), ..FeatureRange::THIS_RELEASE };
-    let node = Box::pin(node_of_release(features, Disk::new(), Options::default())).await;
-    eventually("the node is ready", || node.broker.is_ready().is_ok()).await;
-    node.create_queue("dead", &[]).await;
-    node.send("dead", numbered(0..1)).await;
-    let found = ids(&node, scan("body.n == 0")).await;
-    let error = node.session.delete_messages("dead", found).await.unwrap_err();
-    assert_eq!(error.code, Code::UNSUPPORTED, "{error}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,11 +1,9 @@
 //! The metric with the time of the last complete backup.
 
-use kontiki_state::catalog::{FeatureLevel, FeatureRange};
 use kontiki_storage::memory::{CrashRetention, Disk};
 
 use super::backups::back_up;
-use super::node::{BEGIN_MS, eventually, node, node_at, node_of_release};
-use crate::{Code, Options};
+use super::node::{BEGIN_MS, eventually, node, node_at};
 
 const METRIC: &str = "backup_last_seconds";
 const BEGIN_SECONDS: u64 = BEGIN_MS.unsigned_abs() / 1_000;
@@ -33,12 +31,4 @@ async fn a_time_in_the_future_counts_as_now() {
     node.session.record_backup(0).await.unwrap_err();
     node.session.record_backup(i64::MAX).await.unwrap();
     assert!((BEGIN_SECONDS..BEGIN_SECONDS + 3_600).contains(&node.metric(METRIC)));
-}
-
-#[tokio::test(start_paused = true)]
-async fn nothing_is_proposed_below_the_feature_level() {
-    let features = FeatureRange { oldest: FeatureLevel::OLDEST, newest: FeatureLevel(7) };
-    let node = Box::pin(node_of_release(features, Disk::new(), Options::default())).await;
-    eventually("the node is ready", || node.broker.is_ready().is_ok()).await;
-    assert_eq!(node.session.record_backup(BEGIN_MS).await.unwrap_err().code, Code::UNSUPPORTED);
 }

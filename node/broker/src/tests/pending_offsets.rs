@@ -3,21 +3,19 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use kontiki_state::catalog::FeatureRange;
 use kontiki_state::group::{Expected, StageOffsets};
 use kontiki_state::rejection::{Rejection, TransactionRejection};
 use kontiki_state::settings::Overrides;
 use kontiki_state::transaction::{Command, Decision, Phase, Step, TransactionId, Write};
 use kontiki_storage::id::ShardId;
-use kontiki_storage::memory::Disk;
 
 use super::groups::{assigned, join_as, offset, partitions};
-use super::node::{BEGIN_MS, TestNode, eventually, node, node_of_release, node_with};
+use super::node::{BEGIN_MS, TestNode, eventually, node, node_with};
 use crate::groups::coordinator::{Committer, CoordinatorRequest, LeavingMember};
 use crate::groups::membership::{Assignment, Join, Membership};
 use crate::groups::offsets::{Position, ValidatedOffsets};
 use crate::transactions::unit::{Unit, UnitWrite};
-use crate::{Code, Error, FeatureLevel, Options, Routing};
+use crate::{Code, Error, Options, Routing};
 
 const DEADLINE_MS: i64 = BEGIN_MS + 3_600_000;
 
@@ -235,18 +233,4 @@ async fn a_group_expires_only_after_its_transaction_and_can_be_used_again() {
     // The group's task is still running, with the version of the expired group.
     validate(&node, Committer::default(), &[0]).await.expect("the group is new");
     assert_eq!(node.session.list_groups("", 0).await.expect("list succeeds").groups.len(), 1);
-}
-
-#[tokio::test(start_paused = true)]
-async fn below_the_feature_level_only_stable_fetches_work() {
-    let newest = FeatureLevel(FeatureLevel::TRANSACTIONS.0 - 1);
-    let features = FeatureRange { oldest: FeatureLevel::OLDEST, newest };
-    let node = node_of_release(features, Disk::new(), Options::default()).await;
-    eventually("the node is ready", || node.broker.is_ready().is_ok()).await;
-    node.create("orders", 1, Overrides::default()).await;
-    node.session.reset_offsets("billing", vec![offset(0, 3)]).await.expect("the group is empty");
-    assert_eq!(stable(&node, None).await, [(0, Some(3), false)]);
-    let error = validate(&node, Committer::default(), &[0]).await.expect_err("the level is low");
-    assert_eq!(error.code, Code::UNSUPPORTED);
-    assert!(error.detail.contains("raise-feature-level"), "{error}");
 }

@@ -1,17 +1,14 @@
-//! Message rates, and the definitions of RabbitMQ that need a feature level.
+//! Message rates, and the patterns in RabbitMQ's definitions.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use kontiki_state::catalog::FeatureRange;
-use kontiki_storage::memory::Disk;
 use serde_json::json;
 use tokio::time::sleep;
 
-use super::node::{node, node_of_release};
+use super::node::node;
 use crate::queues::{List, NewMessage, Series};
-use crate::testing::eventually;
-use crate::{Code, Component, FeatureLevel, Options, Parameter, ParameterKey};
+use crate::{Component, Parameter, ParameterKey};
 
 #[tokio::test(start_paused = true)]
 async fn the_first_request_has_rates_and_they_end_with_the_traffic() {
@@ -38,21 +35,15 @@ async fn the_first_request_has_rates_and_they_end_with_the_traffic() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn backtracking_patterns_and_md5_hashes_need_their_feature_level() {
-    let newest = FeatureLevel(FeatureLevel::RABBITMQ_DEFINITIONS.0 - 1);
-    let features = FeatureRange { oldest: FeatureLevel::OLDEST, newest };
-    let old = Box::pin(node_of_release(features, Disk::new(), Options::default())).await;
-    eventually("the node is ready", async || old.broker.is_ready().is_ok()).await;
+async fn a_pattern_may_need_backtracking_but_must_compile() {
+    let node = node().await;
     for component in [Component::Permission, Component::Policy, Component::OperatorPolicy] {
-        for (pattern, code) in [("^(?!a)", None), ("a(?!b)", Some(Code::UNSUPPORTED))] {
+        for (pattern, is_valid) in [("^(?!a)", true), ("a(?!b)", true), ("a(", false)] {
             let value =
                 json!({ "pattern": pattern, "configure": "", "write": "", "read": pattern });
             let (key, value) = (ParameterKey::new(component, "/", "ann"), value.to_string());
-            let result = old.session.set_parameter(Parameter { key, value }).await;
-            assert_eq!(result.err().map(|error| error.code), code, "{component:?} {pattern}");
+            let result = node.session.set_parameter(Parameter { key, value }).await;
+            assert_eq!(result.is_ok(), is_valid, "{component:?} {pattern}: {result:?}");
         }
     }
-    let result =
-        old.session.import_password("ann".to_owned(), "c2FsdCsfOiRgZu1fB8tWwpSxzns=").await;
-    assert!(result.unwrap_err().detail.contains("raise-feature-level"));
 }

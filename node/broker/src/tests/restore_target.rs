@@ -80,7 +80,6 @@ async fn neither_an_unfinished_restore_nor_a_standby_passes_for_an_empty_cluster
     standby.session.follow_backup(contents.backup, next, contents.feature_level).await.unwrap();
     assert_refuses_clients(&standby, "standby", "link promote").await;
     assert_eq!(standby.broker.warning(), None);
-    assert!(standby.session.list_topics("", "", 0).is_ok(), "released links send this request");
 }
 
 #[tokio::test(start_paused = true)]

@@ -26,7 +26,7 @@ fn topic(name: &str, settings: BTreeMap<String, String>) -> NewTopic {
 
 #[tokio::test(start_paused = true)]
 async fn a_reset_returns_to_the_default_that_the_topic_was_created_with() {
-    for newest in [FeatureLevel(11), FeatureLevel::NEWEST] {
+    for newest in [FeatureLevel::FLOOR, FeatureLevel::NEWEST] {
         let features = FeatureRange { oldest: FeatureLevel::OLDEST, newest };
         let node = node_of_release(features, Disk::new(), Options::default()).await;
         eventually("the node is ready", async || node.broker.is_ready().is_ok()).await;

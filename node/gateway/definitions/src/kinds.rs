@@ -15,7 +15,7 @@ pub(crate) mod subject;
 pub(crate) mod subscription;
 pub(crate) mod topic;
 
-use kontiki_state::catalog::{Catalog, FeatureLevel, Labels, SharePartition, Topic, host};
+use kontiki_state::catalog::{Catalog, Labels, SharePartition, Topic, host};
 use serde_json::Value;
 
 use crate::edit::{Refusal, invalid};
@@ -25,12 +25,6 @@ const DECLARATION: &str = kontiki_broker::topics::adoption::LABEL;
 
 pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
-}
-
-/// Refuses what nodes without [`FeatureLevel::OWNED_DEFINITIONS`] cannot store.
-pub(crate) fn require_level(what: &str, catalog: &Catalog) -> Result<(), Refusal> {
-    let level = catalog.cluster().map_or(FeatureLevel::OLDEST, |cluster| cluster.feature_level);
-    level.require(FeatureLevel::OWNED_DEFINITIONS, what).map_err(|it| invalid(it.to_string()))
 }
 
 /// Returns a member of the AMQP declaration in `labels`, or null.

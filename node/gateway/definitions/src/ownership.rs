@@ -20,7 +20,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::definition::Definition;
 use crate::edit::{Edit, Object, Refusal, Report, invalid};
-use crate::kinds::{is_default, require_level};
+use crate::kinds::is_default;
 
 /// The member of a definition's JSON form that has the owner.
 const MEMBER: &str = "owner";
@@ -41,20 +41,19 @@ pub struct Owner {
 }
 
 impl Owner {
-    /// Returns the text that names the owner among the definitions of a plan. A node of an earlier
-    /// release refuses it, whereas it would ignore a new field and prune everybody's objects.
+    /// Returns the text that names the owner among the definitions of a plan.
     #[must_use]
     pub fn to_json(&self) -> String {
         json!({ MEMBER: self }).to_string()
     }
 
-    pub(crate) fn check(&self, catalog: &Catalog) -> Result<(), Refusal> {
+    pub(crate) fn check(&self) -> Result<(), Refusal> {
         let is_valid = |name: &String| name.len() <= NAME_BYTES_MAX && validate_name(name).is_ok();
         if !is_valid(&self.name) || !self.previous.iter().all(is_valid) {
             let expected = format!("1 to {NAME_BYTES_MAX} characters from [a-zA-Z0-9._-]");
             return Err(invalid(format!("an owner's name needs {expected}")));
         }
-        require_level("an owner", catalog)
+        Ok(())
     }
 
     /// Returns the records of this owner.
@@ -171,7 +170,7 @@ pub(crate) fn edit(
         edit.report.warnings.extend(current.map(warning));
         return Ok(edit);
     };
-    owner.check(catalog)?;
+    owner.check()?;
     if current.as_ref() == Some(&owner.name) {
         return definition.edit(catalog);
     }

@@ -162,7 +162,7 @@ impl Planner<'_> {
                 Err(error) => self.refuse(index, "request", error.into()),
             }
         }
-        if let Some(Err(refusal)) = self.owner.as_ref().map(|owner| owner.check(self.catalog)) {
+        if let Some(Err(refusal)) = self.owner.as_ref().map(Owner::check) {
             self.refuse(None, "owner", refusal);
             wanted.clear();
         }

@@ -259,7 +259,7 @@ const KINDS: [(v1::ResourceKind, Kind); 9] = [
     (v1::ResourceKind::Subject, Kind::Subject),
 ];
 
-/// Refuses two different resource kinds, because older nodes would choose the other one.
+/// Refuses two different resource kinds, because either could be the intended one.
 fn requested_rule(request: v1::AddRuleRequest) -> Result<Rule, Error> {
     let v1::AddRuleRequest { rule, resource_kind } = request;
     let mut rule = rule.unwrap_or_default();

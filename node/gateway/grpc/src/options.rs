@@ -89,7 +89,7 @@ impl Default for Options {
 /// The initial window size defined by HTTP/2.
 const WINDOW_BYTES_MIN: u32 = 65_535;
 const STREAMS_DEFAULT: u32 = 4_096;
-/// The default of earlier releases, which their clients rely on.
+/// The lowest default, however small the memory budget is.
 const STREAMS_DEFAULT_MIN: u32 = 256;
 
 impl Options {

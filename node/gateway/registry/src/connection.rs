@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures_util::FutureExt as _;
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, header};
 use kontiki_broker::memory::{Purpose, Share};
-use kontiki_broker::{Broker, Code, Listener, Session};
+use kontiki_broker::{Broker, Listener, Session};
 use kontiki_gateway::authorization::Authorization;
 use kontiki_gateway::browser;
 use kontiki_gateway::http::{
@@ -68,17 +68,6 @@ impl Gateway {
         let segments: Vec<&str> = segments.iter().map(|segment| &**segment).collect();
         let resource = Resource::parse(&segments)?;
         let query = Query::parse(head.uri.query().unwrap_or_default());
-        let subject = query.get("subject").unwrap_or_default();
-        let names = [context.as_str(), resource.target().subject, subject];
-        // At an older feature level, the broker would take a context for a part of the name.
-        if names.iter().any(|name| !context::of(name).is_empty()) {
-            session.check_schema_contexts().map_err(|error| {
-                if error.code == Code::UNSUPPORTED {
-                    return ApiError::new(42208, error.detail);
-                }
-                ApiError::from(error)
-            })?;
-        }
         if !body.is_empty() && !media::is_readable(&head.headers) {
             return Err(ApiError::http(StatusCode::UNSUPPORTED_MEDIA_TYPE));
         }

@@ -95,7 +95,7 @@ impl Session {
     /// Returns the oldest unfinished transactions of the shards that respond quickly.
     ///
     /// # Errors
-    /// The cluster's feature level has no transactions.
+    /// The node is not ready.
     #[boxed]
     pub async fn oldest_transactions(&self) -> Result<Oldest, Error> {
         let call = self.caller.start(Verb::ListTransactions, "")?;

@@ -14,7 +14,7 @@ impl Session {
     /// Returns the node that coordinates a transactional id, if known.
     ///
     /// # Errors
-    /// The name is invalid or denied, or the feature level is too low.
+    /// The name is invalid or denied.
     pub fn transaction_coordinator(&self, name: &str) -> Result<Option<NodeId>, Error> {
         let call = self.caller.start(Verb::DescribeTransaction, name)?;
         call.finish(self.services.transactions.transaction_coordinator(name))

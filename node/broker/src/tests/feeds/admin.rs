@@ -1,21 +1,18 @@
 //! Creating, listing and deleting feeds, and their permissions.
 
 use kontiki_access::{LoginKind, NewUser, Rule, RuleSubject, UserChange};
-use kontiki_state::catalog::FeatureRange;
 use kontiki_state::filter::{FilterText, Language};
 use kontiki_state::partition::PositionKey;
 use kontiki_state::partition::transaction::AdvancePosition;
 use kontiki_storage::id::{PartitionId, ShardId, SubscriptionId, TopicId};
-use kontiki_storage::memory::Disk;
 
 use super::*;
 use crate::diagnosis::Query;
 use crate::feeds::{FeedFilter, NewOwner, TextMatch};
 use crate::subscriptions::{SubscribeParams, candidate_topics, compile_pattern, matching_topics};
-use crate::tests::node::node_of_release;
 use crate::tests::routes::{ann, authenticator, rule};
 use crate::transactions::unit::{Unit, UnitWrite};
-use crate::{Code, FeatureLevel, Kind, Listener, Options, Protocol};
+use crate::{Code, Kind, Listener, Protocol};
 
 #[tokio::test(start_paused = true)]
 async fn invalid_feeds_are_refused() {
@@ -85,18 +82,6 @@ async fn a_new_filter_applies_to_the_next_record_and_repeats_none() {
     produce(&node, "t", 3..6).await;
     assert_eq!(take_bodies(&node, 2).await, texts(4..6));
     assert_nothing_follows(&node).await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn feeds_need_their_feature_level() {
-    let newest = FeatureLevel(FeatureLevel::EVENTS.0 - 1);
-    let features = FeatureRange { oldest: FeatureLevel::OLDEST, newest };
-    let old = Box::pin(node_of_release(features, Disk::new(), Options::default())).await;
-    eventually("the node is ready", async || old.broker.is_ready().is_ok()).await;
-    let created = old.session.create_topic_feed(topic_feed()).await;
-    for error in [created, old.session.set_feed_label("f", String::new()).await] {
-        assert!(error.unwrap_err().detail.contains("raise-feature-level"));
-    }
 }
 
 #[tokio::test(start_paused = true)]

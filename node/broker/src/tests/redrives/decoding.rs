@@ -1,13 +1,9 @@
 //! The filters of scans, summaries and redrives decode the same messages.
 
-use kontiki_state::catalog::{FeatureLevel, FeatureRange};
-use kontiki_storage::memory::Disk;
-
 use super::*;
 use crate::Session;
 use crate::inspection::QueueScan;
 use crate::schemas::{Definition, Format, Registration};
-use crate::tests::node::node_of_release;
 use crate::tests::routes::ann;
 
 const FIELD: &str = "body.total > 100";
@@ -55,19 +51,4 @@ async fn queue_filters_decode_only_with_subjects_that_the_user_may_read() {
             assert_eq!(selected(&node, &user, filter).await, [count; 3], "{rule}: {filter}");
         }
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn queue_filters_neither_decode_nor_search_at_an_earlier_level() {
-    let newest = FeatureLevel(FeatureLevel::DECODING_FILTERS.0 - 1);
-    let features = FeatureRange { newest, ..FeatureRange::THIS_RELEASE };
-    let node = Box::pin(node_of_release(features, Disk::new(), Options::default())).await;
-    eventually("the node is ready", || node.broker.is_ready().is_ok()).await;
-    send_jobs(&node).await;
-    assert_eq!(selected(&node, &node.session, FIELD).await, [0; 3]);
-    node.send("dead", vec![message(r#"{"total":120}"#)]).await;
-    assert_eq!(selected(&node, &node.session, FIELD).await, [1; 3]);
-    let (scan, dry_run) = requests(SEARCH);
-    assert_eq!(node.session.scan_queue(scan).await.unwrap_err().code, Code::UNSUPPORTED);
-    assert_eq!(node.session.start_redrive(dry_run).await.unwrap_err().code, Code::UNSUPPORTED);
 }

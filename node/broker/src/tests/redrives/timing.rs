@@ -89,7 +89,7 @@ async fn a_scheduled_message_that_returns_keeps_its_due_time() {
 
 #[tokio::test(start_paused = true)]
 async fn a_level_that_cannot_move_scheduled_messages_reports_them() {
-    let newest = FeatureLevel::REACQUIRED_LEASES;
+    let newest = FeatureLevel::FLOOR;
     let features = FeatureRange { newest, ..FeatureRange::THIS_RELEASE };
     let node = node_of_release(features, Disk::new(), Options::default()).await;
     eventually("the node is ready", || node.broker.is_ready().is_ok()).await;

@@ -1,11 +1,6 @@
 //! A redrive waits for room in its target.
 
-use kontiki_state::catalog::FeatureRange;
-use kontiki_storage::memory::Disk;
-
 use super::*;
-use crate::FeatureLevel;
-use crate::tests::node::node_of_release;
 
 /// Starts to redrive `count` messages to a queue that drops its head, and has room for two.
 async fn start_into_short_queue(node: &TestNode, count: u32) {
@@ -43,16 +38,6 @@ async fn a_redrive_waits_for_room_across_a_crash() {
     node = node_on(disk, Options::default()).await;
     eventually("the node is ready", || node.broker.is_ready().is_ok()).await;
     expect_waiting(&node).await;
-    expect_all(&node, 20).await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_redrive_drops_nothing_at_an_earlier_level() {
-    let features = FeatureRange { newest: FeatureLevel::DRAINING, ..FeatureRange::THIS_RELEASE };
-    let node = node_of_release(features, Disk::new(), Options::default()).await;
-    eventually("the node is ready", || node.broker.is_ready().is_ok()).await;
-    start_into_short_queue(&node, 20).await;
-    node.until("dead", |dead| dead.moving == 18).await;
     expect_all(&node, 20).await;
 }
 

@@ -1,7 +1,6 @@
-//! Concurrent changes, failovers, backups and the feature level.
+//! Concurrent changes, failovers and backups.
 
 use futures_util::future::{join, join_all};
-use kontiki_state::catalog::FeatureRange;
 use kontiki_storage::id::ShardId;
 use kontiki_storage::memory::Disk;
 
@@ -10,9 +9,8 @@ use crate::schemas::{Compatibility, SchemaKey, Selector};
 use crate::testing::eventually;
 use crate::tests::backups::back_up;
 use crate::tests::cluster::three_nodes;
-use crate::tests::node::{BEGIN_MS, node, node_at, node_of_release};
-use crate::tests::routes::rule;
-use crate::{Code, FeatureLevel, Options};
+use crate::tests::node::{BEGIN_MS, node, node_at};
+use crate::{Code, Options};
 
 #[tokio::test(start_paused = true)]
 async fn of_two_concurrent_registrations_that_conflict_one_fails() {
@@ -105,25 +103,5 @@ async fn a_restore_recovers_the_registry_and_reuses_no_later_id() {
             assert_eq!(code(found), Some(Code::SCHEMA_NOT_FOUND));
         }
         lost.push(id);
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn changes_need_their_feature_level() {
-    let newest = FeatureLevel(FeatureLevel::SCHEMAS.0 - 1);
-    let features = FeatureRange { oldest: FeatureLevel::OLDEST, newest };
-    let old = Box::pin(node_of_release(features, Disk::new(), Options::default())).await;
-    eventually("the node is ready", async || old.broker.is_ready().is_ok()).await;
-    let session = &old.session;
-    for result in [
-        register(session, "s", order(&[])).await.map(drop),
-        session.delete_schemas("s", None, false).await.map(drop),
-        session.alter_schema_config("", level(Compatibility::Full)).await.map(drop),
-        session.set_converter("s", converter("[]")).await,
-        session.delete_converter("s", "1.0", "2.0").await,
-        session.add_rule(rule("allow read subject s")).await.map(drop),
-    ] {
-        let error = result.unwrap_err();
-        assert!(error.detail.contains("raise-feature-level"), "{error}");
     }
 }

@@ -1,11 +1,6 @@
 //! Records are copied only for members that fetch, and only a little ahead of them.
 
-use kontiki_state::catalog::{FeatureLevel, FeatureRange};
-use kontiki_storage::memory::Disk;
-
 use super::*;
-use crate::Options;
-use crate::tests::node::node_of_release;
 
 /// Longer than a signal of demand lasts, and than the pause between two counts of a backlog.
 const IDLE: Duration = Duration::from_secs(5);
@@ -89,23 +84,6 @@ async fn a_record_that_waits_for_room_in_the_queue_is_no_pause() {
     node.produce("orders", 0, vec![record(&[0; 12_000])]).await.unwrap();
     assert_eq!(member.fetch(1).await.unwrap(), []);
     assert_eq!(node.metric("broker_feeds_paused"), 1);
-}
-
-#[tokio::test(start_paused = true)]
-async fn before_an_upgrade_is_finished_any_consumer_of_the_queue_is_demand() {
-    let features =
-        FeatureRange { newest: FeatureLevel::SHARE_GROUPS, ..FeatureRange::THIS_RELEASE };
-    let node = Box::pin(node_of_release(features, Disk::new(), Options::default())).await;
-    eventually("the node is ready", async || node.broker.is_ready().is_ok()).await;
-    let member = prepare(&node, 1).await;
-    accept(&member, 0..1).await;
-    for expected in [2, 2] {
-        sleep(IDLE).await;
-        node.produce("orders", 0, vec![record(b"x")]).await.unwrap();
-        sleep(IDLE).await;
-        assert_eq!(copied(&node), expected);
-        member.consumer.close().await;
-    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,22 +1,19 @@
-//! Transactions as operators see them: the audit log, metrics and the feature level.
+//! Transactions as operators see them: the audit log and metrics.
 
 use std::sync::Arc;
 
-use kontiki_state::catalog::FeatureRange;
 use kontiki_state::group::Expected;
-use kontiki_state::partition::ProducerEpoch;
-use kontiki_storage::id::{ProducerId, ShardId};
+use kontiki_storage::id::ShardId;
 use kontiki_storage::memory::Disk;
 
-use super::pipeline::{ALL, Layout, NONE, Pipeline, keyed, keyless, pass_seconds, send};
-use super::producer::{Producer, partitions};
-use crate::testing::{self, AuditFile, eventually};
-use crate::tests::node::{BEGIN_MS, TestNode, node_of_release};
+use super::pipeline::{Layout, Pipeline, keyed, keyless, pass_seconds, send};
+use super::producer::Producer;
+use crate::testing::{self, AuditFile};
+use crate::tests::node::{BEGIN_MS, TestNode};
 use crate::tests::routes::{ann, rule};
 use crate::transactions::Decision::{Abort, Commit};
-use crate::transactions::admin::ListTransactions;
-use crate::transactions::{ProducerIdentity, TransactionId};
-use crate::{BrokerConfig, Code, FeatureLevel, Kind, Options};
+use crate::transactions::TransactionId;
+use crate::{BrokerConfig, Kind};
 
 /// Starts a pipeline on a node that requires authentication and writes an audit file.
 pub(super) async fn audited() -> (Pipeline, AuditFile) {
@@ -127,47 +124,6 @@ async fn gauges_show_unfinished_transactions_and_the_age_of_the_oldest() {
     pass_seconds(3).await;
     assert_eq!(counts.map(gauge), [0, 0, 0]);
     assert_eq!(["transaction_oldest_seconds", "transaction_staged_bytes"].map(gauge), [0, 0]);
-}
-
-#[tokio::test(start_paused = true)]
-async fn transactions_and_their_rules_work_only_after_the_feature_level_is_raised() {
-    let newest = FeatureLevel(FeatureLevel::TRANSACTIONS.0 - 1);
-    let features = FeatureRange { oldest: FeatureLevel::OLDEST, newest };
-    let old = Box::pin(node_of_release(features, Disk::new(), Options::default())).await;
-    eventually("the node is ready", async || old.broker.is_ready().is_ok()).await;
-    let mut pipeline = Pipeline::on(old, Layout::TwoShards).await;
-    let (session, unit) = (&pipeline.node.session, pipeline.unit(&pipeline.lease().await));
-    let id = TransactionId::new(ShardId(1), [9; 12]);
-    let producer = ProducerIdentity { id: ProducerId(1), epoch: ProducerEpoch(0) };
-    for error in [
-        session.commit_unit(keyless(unit.writes.clone())).await.err(),
-        session.prepare_unit(unit.clone()).await.err(),
-        session.decide_transaction(id, Abort).await.err(),
-        session.describe_key("key").await.err(),
-        session.list_transactions(ListTransactions::default()).await.err(),
-        session.transaction_coordinator("app").err(),
-        session.init_transactions("app", None, 1_000).await.err(),
-        session.add_partitions_to_transaction("app", producer, partitions()).await.err(),
-        session.add_group_to_transaction("app", producer, "group").await.err(),
-        session.end_transaction("app", producer, Abort, true).await.err(),
-        session.list_transactional_ids(&|_| true).await.err(),
-        session.add_rule(rule("allow write transaction app")).await.err(),
-    ] {
-        let error = error.expect("the level is too low");
-        assert_eq!((error.kind, error.code), (Kind::Conflict, Code::UNSUPPORTED), "{error}");
-        assert!(error.detail.contains("`kontiki cluster raise-feature-level`"), "{error}");
-    }
-
-    pipeline.restart().await;
-    let session = &pipeline.node.session;
-    let is_raised = async || session.raise_feature_level(None).await == Ok(FeatureLevel::NEWEST.0);
-    Box::pin(eventually("the level is raised", is_raised)).await;
-    session.add_rule(rule("allow write transaction app")).await.unwrap();
-    // The shards adopt the level a moment later, and refuse units as retryable until then.
-    pass_seconds(2).await;
-    assert_eq!(pipeline.effects().await, NONE);
-    session.commit_unit(unit).await.unwrap();
-    assert_eq!(pipeline.effects().await, ALL);
 }
 
 #[tokio::test(start_paused = true)]

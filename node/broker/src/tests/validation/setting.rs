@@ -1,17 +1,16 @@
-//! Setting `schema_subject`: its subject, rights and feature level, and a stale catalog.
+//! Setting `schema_subject`: its subject and rights, and a stale catalog.
 
 use std::collections::BTreeMap;
 
-use kontiki_state::queue::QueueSettings;
 use kontiki_storage::id::ShardId;
 
 use super::*;
+use crate::Options;
 use crate::schemas::{ConfigChange, Definition, Format, Mode, Registration};
 use crate::testing::orders::{INVALID, VALID};
 use crate::tests::cluster::three_nodes;
 use crate::tests::node::{eventually, record};
 use crate::tests::routes::{ann, create};
-use crate::{FeatureLevel, Options};
 
 fn setting(subject: &str) -> BTreeMap<String, String> {
     [("schema_subject".to_owned(), subject.to_owned())].into()
@@ -58,15 +57,6 @@ async fn the_setting_needs_the_right_to_read_the_subject() {
         // Other settings need no right on the subject.
         let set = [("lease_ms".to_owned(), "5s".to_owned())].into();
         ann.alter_queue("q", set, Vec::new(), false).await.unwrap();
-    }
-}
-
-#[test]
-fn the_setting_needs_its_feature_level() {
-    let queue = QueueSettings { schema_subject: Some("s".to_owned()), ..QueueSettings::default() };
-    for (level, is_allowed) in [(FeatureLevel(7), false), (FeatureLevel::SCHEMAS, true)] {
-        assert_eq!(queue.check_level(level).is_ok(), is_allowed);
-        assert_eq!(requiring("s").check_level(level).is_ok(), is_allowed);
     }
 }
 

@@ -3,7 +3,7 @@
 
 use kontiki_amqp::topology::{Policy, normalize_stream};
 use kontiki_broker::access::Permission;
-use kontiki_state::catalog::{self, Catalog, Command, Component, FeatureLevel, ParameterKey, host};
+use kontiki_state::catalog::{self, Catalog, Command, Component, ParameterKey, host};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
@@ -121,17 +121,12 @@ fn exported(key: &ParameterKey, catalog: &Catalog) -> String {
 /// Refuses overrides that would have no effect, because the policy may delete records sooner.
 fn check_overrides(key: &ParameterKey, stream: &Value, catalog: &Catalog) -> Result<(), Refusal> {
     let topic = catalog.amqp_topic(&host::native(&key.host, &key.name));
-    let level = catalog.cluster().map_or(FeatureLevel::NEWEST, |cluster| cluster.feature_level);
     for name in stream[OVERRIDDEN].as_array().into_iter().flatten().filter_map(Value::as_str) {
         if topic.is_some_and(|row| is_set_by_policy(row, name, catalog)) {
             return Err(invalid(format!(
                 "value lists {name} as overridden, but a policy has already set it: override it \
                  with `kontiki topic alter`, or remove it from the list"
             )));
-        }
-        if stored(key, catalog).is_none_or(|old| !has_policy(&old)) {
-            let supported = level.require(FeatureLevel::STREAM_OVERRIDES, OVERRIDDEN);
-            supported.map_err(|error| invalid(format!("value: {error}")))?;
         }
     }
     Ok(())

@@ -14,7 +14,7 @@ use kontiki_state::settings::Overrides;
 use serde::{Deserialize, Serialize};
 
 use super::parameter::has_policies;
-use super::{DECLARATION, declared, find_topic, is_default, is_unmanaged, require_level, topic};
+use super::{DECLARATION, declared, find_topic, is_default, is_unmanaged, topic};
 use crate::data_loss;
 use crate::edit::{Edit, Object, Refusal, Report, at, invalid};
 use crate::texts::{Map, Texts};
@@ -205,11 +205,7 @@ impl Queue {
             check_growth(&queue, &given)?;
         }
         self.follow_declaration(stored, &mut queue, &defaults)?;
-        let is_adopted = declared(&queue.labels, "adopted").is_object();
-        if is_adopted || self.arguments.is_some() {
-            require_level("this AMQP declaration", catalog).map_err(|it| it.at("arguments"))?;
-        }
-        if is_adopted {
+        if declared(&queue.labels, "adopted").is_object() {
             queue.labels.remove(DECLARATION);
             let policy = stored.map(|it| declared(&it.labels, "policy")).unwrap_or_default();
             let policy = policy.as_object().cloned().unwrap_or_default();

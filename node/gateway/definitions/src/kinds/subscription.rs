@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::filter::{self, FilterLanguage, Names, Syntax};
 use super::owner::Owner;
-use super::{find_topic, is_default, is_unmanaged, require_level, undefined};
+use super::{find_topic, is_default, is_unmanaged, undefined};
 use crate::edit::{Edit, Object, Refusal, invalid};
 
 /// The definition of a durable subscription or of a feed.
@@ -254,8 +254,7 @@ impl<const IS_FEED: bool> Object for Subscription<IS_FEED> {
         let label = std::mem::replace(&mut new.label, old.label.clone());
         new.owner.clone_from(&old.owner);
         let no_owner = std::mem::replace(&mut new.no_owner, old.no_owner);
-        let can_change_filters = IS_FEED && require_level("a filter", catalog).is_ok();
-        if old != new && !(can_change_filters && old == new.with_filters_of(&old)) {
+        if old != new && !(IS_FEED && old == new.with_filters_of(&old)) {
             let loss = "it is replaced and starts again, skipping or repeating records";
             edit.report.warnings.extend(missing_source(&command, catalog));
             delete(&mut edit, name, loss);

@@ -62,10 +62,8 @@ pub(super) fn deletion(found: Option<&catalog::Topic>, contents: &str) -> Edit {
 
 /// Returns the highest `min.insync.replicas` that the cluster can meet.
 fn in_sync_max(catalog: &Catalog) -> u32 {
-    let Some(cluster) = catalog.cluster() else { return 1 };
     let replicas = catalog.placements().map(|it| it.voters.len()).min().unwrap_or(1);
-    let can_wait = cluster.feature_level >= FeatureLevel::IN_SYNC_REPLICAS;
-    u32::try_from(if can_wait { replicas } else { replicas / 2 + 1 }).unwrap_or(u32::MAX)
+    u32::try_from(replicas).unwrap_or(u32::MAX)
 }
 
 /// Returns the explicit settings, with a stream's declared values in place of those that a RabbitMQ

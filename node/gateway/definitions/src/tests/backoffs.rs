@@ -29,7 +29,7 @@ async fn an_omitted_parameter_has_its_default() {
 #[tokio::test(start_paused = true)]
 async fn a_queue_of_an_earlier_level_keeps_what_its_base_implied() {
     let mut config = testing::start(&Disk::new(), 1_000_000);
-    config.spec.features.newest = FeatureLevel::REACQUIRED_LEASES;
+    config.spec.features.newest = FeatureLevel::FLOOR;
     let session = TestNode::start(config).await.session();
     let create = async |settings: &[(&str, &str)]| {
         let settings = settings.iter().map(|it| (it.0.to_owned(), it.1.to_owned())).collect();

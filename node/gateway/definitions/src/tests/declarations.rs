@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use kontiki_amqp::topology::{AmqpError, DeclareQueue, VirtualHost};
-use kontiki_broker::FeatureLevel;
 use kontiki_broker::queues::{self, Create, NewMessage, Overflow, QueueSettings};
 
 use super::policies::set_policy;
@@ -144,11 +143,9 @@ async fn a_change_of_an_adopted_queue_outlasts_its_policy() {
     );
 }
 
-/// Returns a node at `level` whose queue has five messages, and was then declared under `policy`.
-async fn filled_and_declared(level: FeatureLevel, policy: Value) -> TestNode {
-    let mut config = testing::start(&Disk::new(), 1_000_000);
-    config.spec.features.newest = level;
-    let node = TestNode::start(config).await;
+/// Returns a node whose queue has five messages, and was then declared under `policy`.
+async fn filled_and_declared(policy: Value) -> TestNode {
+    let node = node().await;
     converge(&node.session(), &file(""), None).await;
     set_policy(&node, policy).await;
     send_five(&node).await;
@@ -175,7 +172,7 @@ async fn a_declaration_keeps_the_stored_messages_and_limits_later_ones() {
         (json!({ "message-ttl": 1_000 }), 5, Some(0)),
         (json!({ "expires": 5_000 }), 10, None),
     ] {
-        let node = filled_and_declared(FeatureLevel::NEWEST, policy.clone()).await;
+        let node = filled_and_declared(policy.clone()).await;
         assert_eq!(available_later(&node).await, Some(5), "{policy}");
         send_five(&node).await;
         assert_eq!(available_later(&node).await, Some(with_later), "{policy}");
@@ -186,14 +183,4 @@ async fn a_declaration_keeps_the_stored_messages_and_limits_later_ones() {
         }
         assert_eq!(available_later(&node).await, after_purge, "{policy}");
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn at_an_earlier_level_a_limit_waits_for_a_declaration_of_the_empty_queue() {
-    let level = FeatureLevel(FeatureLevel::SPARED_MESSAGES.0 - 1);
-    let node = filled_and_declared(level, json!({ "max-length": 2 })).await;
-    assert_eq!(available_later(&node).await, Some(5));
-    node.session().purge_queue("q").await.unwrap();
-    declare(&node, json!({})).await.unwrap();
-    assert_eq!((settings(&node).length_max, settings(&node).is_adopted), (2, false));
 }

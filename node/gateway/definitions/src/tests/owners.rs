@@ -1,6 +1,6 @@
 //! Files with owners, and what a plan says about the objects outside its file.
 
-use kontiki_broker::{Component, FeatureLevel};
+use kontiki_broker::Component;
 
 use super::*;
 
@@ -139,22 +139,6 @@ async fn a_feed_without_a_topic_gets_a_warning() {
     assert_eq!(changes[1].report.warnings, [r#"no topic matches "cards""#]);
     converge(&session, &texts(SHOP), None).await;
     assert!(converge(&session, &texts(FEED), None).await[1].report.warnings.is_empty());
-}
-
-#[tokio::test(start_paused = true)]
-async fn nothing_new_is_stored_before_the_feature_level_is_raised() {
-    let mut config = testing::start(&Disk::new(), 1_000_000);
-    config.spec.features.newest = FeatureLevel(FeatureLevel::OWNED_DEFINITIONS.0 - 1);
-    let session = TestNode::start(config).await.session();
-    for file in [owned("shop", SHOP), texts("queue = [{ name = 'q', arguments = {} }]")] {
-        assert!(refusal(&session, &file, None).await.contains("raise-feature-level"));
-    }
-    let claim = json!({ "role": { "name": "r" }, "owner": { "name": "shop" } }).to_string();
-    apply(&session, &claim, false, false).await.unwrap_err();
-    converge(&session, &texts(FEED), None).await;
-    let filtered = texts(&FEED.replace("pattern", "filter = 'body.a', pattern"));
-    assert_eq!(converge(&session, &filtered, None).await[0].report.data_loss.len(), 1);
-    assert!(!session.is_adoptable(session.queue_info("log").unwrap().id));
 }
 
 #[tokio::test(start_paused = true)]

@@ -131,8 +131,8 @@ fn validate(
         })?;
         requested.push((config.name.as_str(), ConfigChange::Set(value)));
     }
-    let mut changes = SettingChanges::of_topic(requested, &[], placement.in_sync_max)?;
-    changes.fit_level(&call.session)?;
+    let mut changes = SettingChanges::of_topic(requested, &[], placement.replicas)?;
+    changes.drop_long_lists(&call.session);
     let settings =
         settings::resolve(&changes.set).map_err(|error| changes.to_admin_error(&error))?;
     let configs = entry::of_topic(&settings, &changes.given, placement.quorum());

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::BrokerId;
+use kontiki_broker::Session;
 use kontiki_broker::metadata::TopicSelector;
-use kontiki_broker::{FeatureLevel, Session};
 
 use super::AdminError;
 use crate::topic_id::ClusterId;
@@ -19,8 +19,6 @@ pub(super) struct Placement {
     pub(super) cluster: ClusterId,
     /// The replication factor of every partition.
     pub(super) replicas: u32,
-    /// The highest `min.insync.replicas` that the cluster can enforce.
-    pub(super) in_sync_max: u32,
     nodes: BTreeSet<u32>,
 }
 
@@ -30,10 +28,7 @@ impl Placement {
             session.metadata(TopicSelector::ByName(Vec::new())).map_err(AdminError::of_cluster)?;
         let cluster = ClusterId::new(&found.cluster_id).current(session);
         let nodes = found.nodes.iter().map(|node| node.node).collect();
-        let replicas = found.replicas;
-        let can_wait = session.has_feature_level(FeatureLevel::IN_SYNC_REPLICAS);
-        let in_sync_max = if can_wait { replicas } else { replicas / 2 + 1 };
-        Ok(Self { cluster, replicas, in_sync_max, nodes })
+        Ok(Self { cluster, replicas: found.replicas, nodes })
     }
 
     /// Returns the number of replicas that must store every write before it is acknowledged.
@@ -79,7 +74,7 @@ mod tests {
 
     fn placement(replicas: u32, nodes: u32) -> Placement {
         let nodes = (1..=nodes).collect();
-        Placement { cluster: ClusterId::new("1"), replicas, in_sync_max: replicas, nodes }
+        Placement { cluster: ClusterId::new("1"), replicas, nodes }
     }
 
     #[test]

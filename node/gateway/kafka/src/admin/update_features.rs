@@ -4,26 +4,18 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::update_features_response::UpdatableFeatureResult;
 use kafka_protocol::messages::{ApiKey, UpdateFeaturesRequest, UpdateFeaturesResponse};
-use kontiki_broker::{FeatureLevel, Session};
+use kontiki_broker::FeatureLevel;
 
 use super::{AdminError, authorize_cluster_change, error_fields};
 use crate::api::{Api, RequestContext};
 
-/// The name and level of each feature, and the feature level from which it is enabled: the versions
-/// of the transaction protocol (KIP-890), of the metadata (27 tells tools that the release is 4.1),
-/// and of share groups (KIP-932).
-const FEATURES: [(&str, i16, FeatureLevel); 3] = [
-    ("transaction.version", 2, FeatureLevel::TRANSACTIONS),
-    ("metadata.version", 27, FeatureLevel::TRANSACTIONS),
-    ("share.version", 1, FeatureLevel::SHARE_GROUPS),
-];
-
-/// Returns the features that the cluster has enabled.
-pub(crate) fn enabled(
-    session: &Session,
-) -> impl Iterator<Item = (&'static str, i16, FeatureLevel)> {
-    FEATURES.into_iter().filter(|(.., needed)| session.has_feature_level(*needed))
-}
+/// The name and level of each feature: the versions of the transaction protocol (KIP-890), of the
+/// metadata (27 tells tools that the release is 4.1), and of share groups (KIP-932).
+pub(crate) const FEATURES: [(&str, i16); 3] =
+    [("transaction.version", 2), ("metadata.version", 27), ("share.version", 1)];
+/// Clients use the features with the highest epoch that any node has reported, so a change of
+/// [`FEATURES`] needs a higher one.
+pub(crate) const FEATURES_EPOCH: i64 = 10;
 
 pub(crate) struct UpdateFeatures;
 
@@ -36,7 +28,7 @@ impl Api for UpdateFeatures {
     async fn handle(call: RequestContext, request: Self::Request) -> Self::Response {
         let (session, updates) = (&call.session, request.feature_updates);
         let outcome = authorize_cluster_change(session, "raise_feature_level")
-            .and_then(|()| updates.iter().try_for_each(|update| check(session, update)));
+            .and_then(|()| updates.iter().try_for_each(check));
         let (code, reason) = error_fields(&outcome);
         // As in Kafka, one refused update fails the whole request.
         let listed = if outcome.is_ok() && call.version < 2 { updates } else { Vec::new() };
@@ -51,9 +43,9 @@ impl Api for UpdateFeatures {
     }
 }
 
-fn check(session: &Session, update: &FeatureUpdateKey) -> Result<(), AdminError> {
+fn check(update: &FeatureUpdateKey) -> Result<(), AdminError> {
     let (name, level) = (update.feature.as_str(), update.max_version_level);
-    let current = enabled(session).find(|it| it.0 == name).map_or(0, |it| it.1);
+    let current = FEATURES.into_iter().find(|it| it.0 == name).map_or(0, |it| it.1);
     if level == current {
         return Ok(());
     }

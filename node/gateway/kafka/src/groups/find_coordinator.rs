@@ -4,7 +4,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use kafka_protocol::messages::{ApiKey, BrokerId, FindCoordinatorRequest, FindCoordinatorResponse};
 use kafka_protocol::protocol::StrBytes;
-use kontiki_broker::{Code, Error};
+use kontiki_broker::Error;
 
 use super::error::code;
 use super::{stored_name, text};
@@ -81,14 +81,11 @@ fn find(call: &RequestContext, key_type: i8, key: StrBytes) -> Coordinator {
     }
 }
 
-/// Returns the error code for a transactional ID. If the error is permanent, the code makes the
-/// client give up and show the reason: librdkafka, which sends versions up to 2, needs a specific
-/// one, and the Java client needs one that it does not expect.
+/// Returns the error code for a transactional ID. librdkafka, which sends versions up to 2, needs
+/// a specific code to give up after a permanent error and show the reason.
 fn transaction_code(error: &Error, version: i16) -> ResponseError {
     if version <= 2 && !error.is_retryable() {
         transactions::error::CANNOT_START
-    } else if error.code == Code::UNSUPPORTED {
-        ResponseError::UnsupportedVersion
     } else {
         transactions::error::code(error, ApiKey::FindCoordinator, version)
     }

@@ -12,9 +12,8 @@ use kafka_protocol::messages::api_versions_response::{
 };
 use kafka_protocol::messages::{ApiKey, ApiVersionsRequest, ApiVersionsResponse};
 use kafka_protocol::protocol::{Encodable as _, StrBytes};
-use kontiki_broker::FeatureLevel;
 
-use crate::admin::update_features::enabled;
+use crate::admin::update_features::{FEATURES, FEATURES_EPOCH};
 use crate::api::{Api, ApiEntry, RequestContext};
 use crate::frame::{EncodedResponse, Frame};
 use crate::table;
@@ -46,17 +45,15 @@ impl Api for ApiVersions {
         call.connection.is_librdkafka.store(is_librdkafka, Ordering::Relaxed);
         let response = ApiVersionsResponse::default()
             .with_api_keys(table::all().into_iter().map(version).collect())
-            .with_throttle_time_ms(call.throttle_ms);
-        enabled(&call.session).fold(response, |all, one| with_feature(all, one, call.version))
+            .with_throttle_time_ms(call.throttle_ms)
+            .with_finalized_features_epoch(FEATURES_EPOCH);
+        FEATURES.into_iter().fold(response, |all, one| with_feature(all, one, call.version))
     }
 }
 
-/// Adds a feature. A client that connected before the feature level was raised has not seen
-/// `transaction.version`, and uses version 1. That works, because the version ranges of the APIs do
-/// not depend on the level.
 fn with_feature(
     mut response: ApiVersionsResponse,
-    (name, level, needed): (&'static str, i16, FeatureLevel),
+    (name, level): (&'static str, i16),
     version: i16,
 ) -> ApiVersionsResponse {
     // Low levels of the metadata name no release.
@@ -73,8 +70,7 @@ fn with_feature(
         .with_max_version_level(level);
     response.supported_features.push(supported);
     response.finalized_features.push(finalized);
-    // Clients use the features with the highest epoch that any node has reported.
-    response.with_finalized_features_epoch(needed.0.into())
+    response
 }
 
 fn version(row: &ApiEntry) -> ApiVersion {

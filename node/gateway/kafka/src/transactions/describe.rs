@@ -7,9 +7,9 @@ use kafka_protocol::messages::describe_transactions_response::{TopicData, Transa
 use kafka_protocol::messages::{
     ApiKey, DescribeTransactionsRequest, DescribeTransactionsResponse, ProducerId,
 };
+use kontiki_broker::Session;
 use kontiki_broker::access::{Kind as ResourceKind, Right};
 use kontiki_broker::transactions::admin::TransactionalIdInfo;
-use kontiki_broker::{Code, Session};
 
 use super::error::code;
 use super::state_name;
@@ -34,11 +34,8 @@ impl Api for DescribeTransactions {
         for name in request.transactional_ids {
             let state = match call.session.describe_transactional_id(&name).await {
                 Ok(Some(found)) => state(&call.session, found),
-                Err(error) if error.code != Code::UNSUPPORTED => {
-                    failed(code(&error, Self::KEY, call.version))
-                }
-                // Below the feature level of transactions, no transactional id exists.
-                Ok(None) | Err(_) => failed(ResponseError::TransactionalIdNotFound),
+                Ok(None) => failed(ResponseError::TransactionalIdNotFound),
+                Err(error) => failed(code(&error, Self::KEY, call.version)),
             };
             states.push(state.with_transactional_id(name));
         }

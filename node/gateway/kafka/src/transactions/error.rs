@@ -24,7 +24,6 @@ pub(crate) fn code(failure: &Error, key: ApiKey, version: i16) -> ResponseError 
         (Code::PRODUCER_MISMATCH, _) => ResponseError::InvalidProducerIdMapping,
         (Code::TRANSACTION_NOT_OPEN, _) => not_open(key, version),
         (Code::TRANSACTION_TIMEOUT, _) => ResponseError::InvalidTransactionTimeout,
-        (Code::UNSUPPORTED, _) => CANNOT_START,
         // If the transaction ended during the request, the retry gets the reason from the
         // coordinator.
         (

@@ -7,7 +7,6 @@ use kafka_protocol::messages::list_transactions_response::TransactionState;
 use kafka_protocol::messages::{
     ApiKey, ListTransactionsRequest, ListTransactionsResponse, ProducerId,
 };
-use kontiki_broker::Code;
 use kontiki_broker::transactions::admin::TransactionalIdInfo;
 use regex::{Regex, RegexBuilder};
 
@@ -51,8 +50,6 @@ impl Api for ListTransactions {
         let matches = |found: &TransactionalIdInfo| filter.matches(found);
         let all = match call.session.list_transactional_ids(&matches).await {
             Ok(all) => all,
-            // Below the feature level of transactions, no transactional id exists.
-            Err(error) if error.code == Code::UNSUPPORTED => Vec::new(),
             // Java's admin client retries this code on the same node, and gives up on others.
             Err(error) if error.is_retryable() => {
                 return response.with_error_code(ResponseError::CoordinatorLoadInProgress.code());

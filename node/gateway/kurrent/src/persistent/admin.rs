@@ -10,7 +10,7 @@ use kontiki_broker::access::{Kind as Resource, Right};
 use kontiki_broker::events::request::EventFilter;
 use kontiki_broker::feeds::BY_CORRELATION_LABEL;
 use kontiki_broker::queues::Create;
-use kontiki_broker::{Error, FeatureLevel, Kind, Session};
+use kontiki_broker::{Error, Kind, Session};
 use tonic::Status;
 
 use super::key::Key;
@@ -53,7 +53,6 @@ impl Admin {
             let feature = "persistent subscriptions to a parked stream";
             return Err(unsupported(feature, "use a catch-up subscription"));
         }
-        self.check_level(&settings)?;
         if !self.generations(&key).await.map_err(status)?.is_empty() {
             return Err(key.exists());
         }
@@ -75,7 +74,6 @@ impl Admin {
     /// Changes the settings. As in KurrentDB, a new start has no effect once there is a checkpoint.
     /// Before that, an earlier start adds events, and a later one skips none.
     pub(super) async fn update(self, key: Key, settings: Settings) -> Result<(), Status> {
-        self.check_level(&settings)?;
         let mut obsolete = self.generations(&key).await.map_err(status)?;
         let mut old = obsolete.pop().ok_or_else(|| key.not_found())?;
         old.definition.has_checkpoint =
@@ -139,16 +137,6 @@ impl Admin {
             None => 0,
         };
         Box::pin(replay::start(&self.session, found, max)).await.map_err(status)
-    }
-
-    /// Refuses the settings that a node of an earlier release could not read.
-    fn check_level(&self, settings: &Settings) -> Result<(), Status> {
-        if settings.strategy != Strategy::PinnedByCorrelation {
-            return Ok(());
-        }
-        let level = self.session.feature_level();
-        let supported = level.require(FeatureLevel::PINNED_BY_CORRELATION, "PinnedByCorrelation");
-        supported.map_err(|error| Status::failed_precondition(error.to_string()))
     }
 
     async fn generations(&self, key: &Key) -> Result<Vec<Subscription>, Error> {

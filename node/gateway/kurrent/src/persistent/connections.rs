@@ -65,8 +65,7 @@ impl Connections {
     }
 }
 
-/// Fills in the connections of a description. Those of a node that does not respond, or that runs
-/// an earlier release, stay empty.
+/// Fills in the connections of a description. Those of a node that does not respond stay empty.
 pub(super) async fn describe(broker: &Broker, session: &Session, queue: &str, info: &mut Info) {
     if info.connections.is_empty() {
         return;

@@ -122,11 +122,11 @@ impl ConfigAlteration<'_> {
                 call.session.topic_settings(self.name).await.map_err(AdminError::of_topic)?;
             current = entry::of_topic(&all, &given, placement.quorum());
         }
-        let mut changes = SettingChanges::of_topic(requested, &current, placement.in_sync_max)?;
+        let mut changes = SettingChanges::of_topic(requested, &current, placement.replicas)?;
         if self.unlisted == UnlistedConfigs::Reset {
             changes.reset_unlisted();
         }
-        changes.fit_level(&call.session)?;
+        changes.drop_long_lists(&call.session);
         let (set, reset) = (changes.set.clone(), changes.reset.clone());
         let given = changes.given.clone();
         // A request without changes is still validated, so that a missing topic is an error.

@@ -6,7 +6,7 @@ use kafka_protocol::ResponseError;
 use kontiki_broker::topics::settings::{
     self, KafkaConfigs, MESSAGE_BYTES_MAX_MAX, MESSAGE_BYTES_MAX_MIN,
 };
-use kontiki_broker::{Code, Error, FeatureLevel, Kind, Session};
+use kontiki_broker::{Code, Error, Kind, Session};
 
 use super::entry::ConfigEntry;
 use super::table::{
@@ -16,9 +16,6 @@ use crate::admin::AdminError;
 
 /// The items of `cleanup.policy`, in the order in which Kontiki's setting lists them.
 const POLICIES: [&str; 2] = ["compact", "delete"];
-/// The Kontiki settings that have an effect only on compacted topics.
-const COMPACTION_SETTINGS: [&str; 4] =
-    ["delete_retention_ms", "compaction_lag_ms_min", "compaction_lag_ms_max", "dirty_ratio_min"];
 
 /// An operation on one config.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,7 +45,7 @@ impl SettingChanges {
     pub(in crate::admin) fn of_topic<'a>(
         requested: impl IntoIterator<Item = (&'a str, ConfigChange<'a>)>,
         current: &[ConfigEntry],
-        in_sync_max: u32,
+        replicas: u32,
     ) -> Result<Self, AdminError> {
         let mut changes = Self::default();
         for (name, change) in requested {
@@ -67,7 +64,7 @@ impl SettingChanges {
             })?;
             let value = new_value(row, change, current)?;
             if let Some(value) = &value {
-                changes.add(row, value, in_sync_max)?;
+                changes.add(row, value, replicas)?;
             } else if let ConfigMapping::Native(name, _) = row.mapping {
                 changes.reset.push(name.to_owned());
             }
@@ -84,37 +81,15 @@ impl SettingChanges {
         Some(table::kafka_value(value_map, &value))
     }
 
-    /// Removes the changes that the cluster's feature level does not support.
-    pub(in crate::admin) fn fit_level(&mut self, session: &Session) -> Result<(), AdminError> {
-        if !session.has_feature_level(FeatureLevel::KAFKA_ADMIN) {
-            self.given.clear();
-        }
-        if !session.has_feature_level(FeatureLevel::COMPACTION) {
-            self.exclude_compaction(session.feature_level())?;
-        }
-        // A list of throttled replicas has no effect, so its length is no reason to refuse a topic.
-        let level =
-            Some(FeatureLevel::KAFKA_TOPIC_SETTINGS).filter(|it| session.has_feature_level(*it));
-        let level = level.unwrap_or(FeatureLevel::KAFKA_ADMIN);
+    /// Removes the lists of throttled replicas that are too long to store. They have no effect, so
+    /// their length is no reason to refuse a topic.
+    pub(in crate::admin) fn drop_long_lists(&mut self, session: &Session) {
         for (name, value) in &mut self.given {
             if table::find(name).is_some_and(|row| row.kind == ConfigType::List) {
-                let bytes_max = settings::kafka_config_bytes_max(name, level);
+                let bytes_max = settings::kafka_config_bytes_max(name, session.feature_level());
                 value.take_if(|list| name.len() + list.len() > bytes_max);
             }
         }
-        Ok(())
-    }
-
-    /// Adapts the changes to a cluster whose feature level is too low for compaction: rejects a
-    /// compacting policy, and ignores the compaction settings, as the older nodes do.
-    fn exclude_compaction(&mut self, level: FeatureLevel) -> Result<(), AdminError> {
-        if let Some(policy) = self.set.get(CLEANUP_POLICY).filter(|it| it.contains("compact")) {
-            let supported =
-                level.require(FeatureLevel::COMPACTION, format!("cleanup.policy={policy}"));
-            supported.map_err(|error| invalid_config(error.to_string()))?;
-        }
-        self.set.retain(|name, _| !COMPACTION_SETTINGS.contains(&name.as_str()));
-        Ok(())
     }
 
     /// Resets to its default every topic setting that the request does not set, except the
@@ -154,7 +129,7 @@ impl SettingChanges {
         &mut self,
         row: &ConfigDefinition,
         value: &str,
-        in_sync_max: u32,
+        replicas: u32,
     ) -> Result<(), AdminError> {
         // Java allows a type suffix on floating-point numbers.
         let number = value.strip_suffix(['d', 'D', 'f', 'F']);
@@ -188,16 +163,14 @@ impl SettingChanges {
             ConfigMapping::Ignored(_) => Ok(()),
             // Kafka caps the value at the number of replicas, so 2 holds with any number of them.
             ConfigMapping::Quorum
-                if (1..=in_sync_max.max(2)).contains(&value.parse().unwrap_or(0)) =>
+                if (1..=replicas.max(2)).contains(&value.parse().unwrap_or(0)) =>
             {
                 Ok(())
             }
             ConfigMapping::Quorum => Err(invalid_config(format!(
-                "{}={value} is not supported: use 1 to {}; the limit is the number of replicas, or \
-                 a majority of them below feature level {}",
+                "{}={value} is not supported: use 1 to {}; the limit is the number of replicas",
                 row.name,
-                in_sync_max.max(2),
-                FeatureLevel::IN_SYNC_REPLICAS
+                replicas.max(2)
             ))),
         }
     }
@@ -376,22 +349,6 @@ mod tests {
             let changes = SettingChanges::of_topic([("cleanup.policy", change)], &configs, 2);
             let policy = changes.ok().and_then(|mut changes| changes.set.remove(CLEANUP_POLICY));
             assert_eq!(policy.as_deref(), Some(expected), "{current}, {change:?}");
-        }
-    }
-
-    #[test]
-    fn below_the_feature_level_compaction_is_rejected_and_its_settings_are_ignored() {
-        for (name, value, settings_left) in [
-            ("cleanup.policy", "compact", None),
-            ("cleanup.policy", "delete", Some(1)),
-            ("delete.retention.ms", "1", Some(0)),
-            ("min.compaction.lag.ms", "1", Some(0)),
-            ("max.compaction.lag.ms", "1", Some(0)),
-            ("min.cleanable.dirty.ratio", "1", Some(0)),
-        ] {
-            let mut changes = read(name, ConfigChange::Set(value)).expect("the change is valid");
-            let left = changes.exclude_compaction(FeatureLevel(7)).ok().map(|()| changes.set.len());
-            assert_eq!(left, settings_left, "{name}={value}");
         }
     }
 

@@ -24,12 +24,12 @@ pub fn mirror_spec(
     (topic, source): (NewTopic, String),
     configs: &BTreeMap<String, String>,
 ) -> Result<(MirrorSpec, Skipped), Error> {
-    let in_sync_max = Placement::of(session).map_err(|_| Error::not_ready())?.in_sync_max;
+    let replicas = Placement::of(session).map_err(|_| Error::not_ready())?.replicas;
     let is_kafkas = |name: &str| !name.starts_with("kontiki.");
     let mut skipped = Skipped::new();
     for (name, value) in configs {
         let change = [(name.as_str(), ConfigChange::Set(value))];
-        let problem = match SettingChanges::of_topic(change, &[], in_sync_max) {
+        let problem = match SettingChanges::of_topic(change, &[], replicas) {
             _ if !TOPIC.iter().any(|row| row.name == name && is_kafkas(name)) => {
                 Some("Kontiki has no equivalent".to_owned())
             }
@@ -47,9 +47,9 @@ pub fn mirror_spec(
         (name, value.map_or(ConfigChange::Reset, |value| ConfigChange::Set(value)))
     };
     let changes = TOPIC.iter().map(|row| row.name).filter(|name| is_kafkas(name)).map(change);
-    let changes = SettingChanges::of_topic(changes, &[], in_sync_max)
-        .and_then(|mut changes| changes.fit_level(session).map(|()| changes))
+    let mut changes = SettingChanges::of_topic(changes, &[], replicas)
         .map_err(|error| Error::invalid("configs", error.message, "valid topic configs"))?;
+    changes.drop_long_lists(session);
     for row in TOPIC {
         if let (ConfigMapping::Ignored(default), Some(value)) = (row.mapping, configs.get(row.name))
             && value != default

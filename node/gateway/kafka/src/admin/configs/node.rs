@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use kafka_protocol::ResponseError;
-use kontiki_broker::FeatureLevel;
 use kontiki_broker::metadata::TopicSelector;
 use kontiki_broker::options::{GroupOptions, TransactionOptions};
 use kontiki_broker::topics::settings;
@@ -50,9 +49,7 @@ pub(super) fn settings(call: &RequestContext, name: &str) -> Result<Vec<ConfigEn
     ];
     all.extend(gateway_configs(&call.options));
     all.extend(group_configs(&options.groups));
-    if call.session.has_feature_level(FeatureLevel::TRANSACTIONS) {
-        all.extend(transaction_configs(&options.transactions, &placement));
-    }
+    all.extend(transaction_configs(&options.transactions, &placement));
     all.extend(topic_defaults(placement.quorum())?);
     all.extend(dynamic::of_broker(&call.session, name)?);
     all.sort_unstable_by_key(|one| one.name);

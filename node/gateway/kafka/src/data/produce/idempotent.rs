@@ -118,9 +118,6 @@ fn select_resumable<'a, 'b>(
         }
         let resumption =
             call.session.resumption(batch.topic, batch.partition.index.cast_unsigned());
-        if resumption == Resumption::Unsupported {
-            continue;
-        }
         let is_oldest = match connection.failed_batches.position(source, sequence, has_failed) {
             BatchPosition::NoFailure => resumption == Resumption::SameLeader,
             BatchPosition::StartsRetry => true,

@@ -2,12 +2,10 @@
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::ProduceRequest;
-use kontiki_broker::FeatureLevel;
 use kontiki_records::{Compression, Producer};
 
 use super::{TOPIC, batch, create_topic, produce, setup};
-use crate::Options;
-use crate::tests::node::{Client, TestNode};
+use crate::tests::node::Client;
 
 const CORRUPT: (i16, i64) = (2, -1);
 const RETRY: (i16, i64) = (19, -1);
@@ -77,15 +75,4 @@ async fn a_producer_that_abandons_a_refused_batch_continues() {
     let (_node, mut client) = setup().await;
     assert_eq!(pipeline(&mut client, &[corrupt(5), numbered(6)]).await, [CORRUPT, RETRY]);
     assert_eq!(pipeline(&mut client, &[numbered(6), numbered(7)]).await, [(0, 0), (0, 1)]);
-}
-
-#[tokio::test]
-async fn below_the_feature_level_an_unknown_producer_is_refused() {
-    let node = TestNode::start_configured(Options::default(), |config| {
-        config.spec.features.newest = FeatureLevel(FeatureLevel::RESUMING_PRODUCERS.0 - 1);
-    })
-    .await;
-    create_topic(&node).await;
-    let mut client = node.connect().await;
-    assert_eq!(pipeline(&mut client, &[numbered(5), numbered(6)]).await, [(59, -1); 2]);
 }

@@ -3,7 +3,6 @@
 use kafka_protocol::messages::{
     ApiVersionsRequest, FindCoordinatorRequest, ListTransactionsRequest,
 };
-use kontiki_broker::FeatureLevel;
 
 use super::*;
 
@@ -49,26 +48,8 @@ async fn clients_find_the_coordinator_and_the_transaction_version() {
         assert_eq!((feature.name.as_str(), feature.max_version_level), ("transaction.version", 2));
         let metadata = &response.finalized_features[1];
         assert_eq!((metadata.name.as_str(), metadata.max_version_level), ("metadata.version", 27));
-        assert!(response.finalized_features_epoch >= 0);
+        assert_eq!(response.finalized_features_epoch, 10);
     }
-}
-
-#[tokio::test]
-async fn below_the_feature_level_producers_fail_at_once_and_lists_are_empty() {
-    let node = TestNode::start_configured(Options::default(), |config| {
-        config.spec.features.newest = FeatureLevel(FeatureLevel::TRANSACTIONS.0 - 1);
-    })
-    .await;
-    let mut client = node.connect().await;
-    assert!(client.call(4, &ApiVersionsRequest::default()).await.finalized_features.is_empty());
-    for (version, expected) in [(2, 53), (4, 35)] {
-        let (code, _, message) = find(&mut client, version, "t").await;
-        assert_eq!(code, expected);
-        assert!(message.contains("raise-feature-level"), "{message}");
-    }
-    assert_eq!(client.call(4, &init_request("t", 1_000)).await.error_code, 53);
-    assert_eq!(describe(&mut client, "t").await.error_code, 105);
-    assert_eq!(list(&mut client, ListTransactionsRequest::default()).await, "");
 }
 
 #[tokio::test]
