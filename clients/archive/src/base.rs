@@ -214,7 +214,7 @@ mod tests {
         }
     }
 
-    /// Stores a backup of a running cluster. Only a node of this release provides an index.
+    /// Stores a backup of a running cluster. One of format 1 has no index.
     async fn store(
         target: &Target,
         second: u8,
@@ -243,7 +243,7 @@ mod tests {
         };
         store(&target, 1, true, None).await;
         assert_eq!((base("ours").await, base("theirs").await), (Some(1_000), None));
-        assert_eq!(store(&target, 2, false, None).await.format, 1);
+        store(&target, 2, false, None).await;
         assert_eq!(base("ours").await, None);
 
         store(&target, 3, true, None).await;
@@ -287,20 +287,6 @@ mod tests {
             let created = crate::CreatedBackup { name, manifest };
             crate::prune(&target, &created, std::num::NonZeroUsize::MIN).await;
             assert_eq!(target.list_directories().await.unwrap(), [created.name]);
-        }
-    }
-
-    /// The `--keep` of earlier releases deletes only backups whose manifest has format 1.
-    #[tokio::test]
-    async fn no_backup_of_a_set_has_format_1() {
-        let directory = tempfile::tempdir().unwrap();
-        let target = Target::open(directory.path().to_str().unwrap(), false).unwrap();
-        let full = store(&target, 1, true, None).await;
-        let from_older_node = store(&target, 2, false, Some(&full)).await;
-        for manifest in [full, from_older_node] {
-            let stored = target.get(&path(&manifest.original_name())).await.unwrap().unwrap();
-            let stored: serde_json::Value = serde_json::from_slice(&stored).unwrap();
-            assert_eq!(stored["format"], 2);
         }
     }
 }

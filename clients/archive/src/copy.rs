@@ -31,8 +31,6 @@ const CUTS_MAX: usize = 200;
 /// Maximum wait for a new cut. A standby's link must report an outage, and tries again by itself.
 const OUTAGE_MAX: Duration = Duration::from_secs(300);
 const STANDBY_OUTAGE_MAX: Duration = Duration::from_secs(30);
-/// Below this feature level, the cluster can return to a release that cannot read format 3.
-const COMPOSED_LEVEL: u32 = 10;
 
 /// The choices for one backup.
 pub(crate) struct Plan {
@@ -72,9 +70,6 @@ pub(crate) async fn copy(
         let is_standby = plan.purpose != Purpose::Restore;
         cut.renew(if is_standby { STANDBY_OUTAGE_MAX } else { OUTAGE_MAX }).await?;
         draft.move_to(&cut.header);
-        if count == 1 && cut.header.feature_level < COMPOSED_LEVEL {
-            tracing::warn!("restore this backup with this command line: 0.1.0 cannot read it");
-        }
     }
     let (draft, writers) = (&*draft, shards.into_values().filter_map(|shard| shard.writer));
     let indexes = Vec::from_iter(writers.map(|writer| writer.finish(draft)));
@@ -143,8 +138,7 @@ impl Pass<'_> {
             _ => Layout::default(),
         };
         known.sources.iter_mut().for_each(|source| source.is_excluded |= self.plan.is_full);
-        let composes = shard > 0 && self.cut.header.feature_level >= COMPOSED_LEVEL;
-        let mut writer = ShardWriter::new(shard, known, composes);
+        let mut writer = ShardWriter::new(shard, known);
         writer.has_small_files = self.plan.purpose != Purpose::Restore;
         Ok(writer)
     }
@@ -212,7 +206,7 @@ impl Pass<'_> {
             match part.unchanged.map(|index| page.get(index as usize)) {
                 None => writer.add(self.draft, part).await?,
                 Some(Some(range)) => {
-                    writer.reuse(self.draft, range).await?;
+                    writer.reuse(range);
                     is_last |= range.last_key.is_empty();
                 }
                 Some(None) => break,

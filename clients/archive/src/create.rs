@@ -146,7 +146,7 @@ async fn unless<T>(
 /// Tells the cluster that a backup is complete, for its metrics.
 ///
 /// # Errors
-/// The cluster is unreachable, or below feature level 8.
+/// The cluster is unreachable.
 pub async fn record(admin: &Admin, manifest: &Manifest) -> Result<(), Error> {
     let mut request = v1::RecordBackupRequest::default();
     request.time_ms = manifest.time_ms;

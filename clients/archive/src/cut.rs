@@ -7,8 +7,8 @@ use kontiki_client::{Admin, codes, latest, v1};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::Error;
 use crate::draft::BEST_EFFORT_TIMEOUT;
+use crate::{Error, floor};
 
 /// Interval between `KeepBackup` requests. Nodes release their snapshots after a minute without
 /// one.
@@ -58,7 +58,12 @@ impl<'a> Cut<'a> {
         let (backup_id, node_ids) = (header.backup_id.clone(), Vec::from_iter(nodes));
         let request = v1::KeepBackupRequest { backup_id, node_ids: node_ids.clone() };
         let keep_alive = tokio::spawn(keep_alive(admin.clone(), request));
-        Ok(Self { admin, header, fenced_ms, node_ids, keep_alive })
+        let cut = Self { admin, header, fenced_ms, node_ids, keep_alive };
+        if let Err(error) = floor::check(feature_level) {
+            cut.end().await;
+            return Err(error.into());
+        }
+        Ok(cut)
     }
 
     /// Replaces the cut with a new one of the same cluster, which may be unavailable for `wait`.

@@ -8,36 +8,17 @@ use kontiki_client::latest::change_grace_request::Change;
 use kontiki_client::latest::{
     ChangeGraceRequest, DescribeGraceRequest, DescribeGraceResponse, GracePeriod,
 };
-use kontiki_client::{Admin, Error, codes, v1};
+use kontiki_client::{Admin, Error, v1};
 
 /// Maximum number of topics and queues that the notice of a restore or promotion names.
 const NAMED_MAX: usize = 20;
 /// Maximum number of requests in flight.
 const CONCURRENCY: usize = 16;
 
-/// Whether an error comes from a cluster or node that has no grace periods.
-fn is_unsupported(error: &Error) -> bool {
-    error.code == codes::UNSUPPORTED || error.kind == v1::ErrorKind::Invalid && error.code == 0
-}
-
-/// Whether the cluster gives restored or promoted data a grace period.
-///
-/// # Errors
-/// The cluster is unavailable.
-pub async fn is_supported(admin: &Admin) -> Result<bool, Error> {
-    let mut request = DescribeGraceRequest::default();
-    // No name follows this one, so the cluster estimates nothing.
-    request.after = char::MAX.to_string();
-    match admin.latest().describe_grace(request).await {
-        Err(error) if is_unsupported(&error) => Ok(false),
-        described => described.map(|_| true),
-    }
-}
-
 /// Returns all pages of the running periods as one.
 ///
 /// # Errors
-/// The cluster is unavailable, or has no grace periods.
+/// The cluster is unavailable.
 pub async fn describe(admin: &Admin) -> Result<DescribeGraceResponse, Error> {
     let mut periods: Vec<GracePeriod> = Vec::new();
     loop {
@@ -63,8 +44,7 @@ pub async fn conclude(
     allow_expiry: bool,
 ) -> Result<Vec<String>, Error> {
     let line = if allow_expiry {
-        let ended = Box::pin(end(admin, topics)).await;
-        ended.or_else(|error| if is_unsupported(&error) { Ok(()) } else { Err(error) })?;
+        Box::pin(end(admin, topics)).await?;
         "Retention and expiry apply at once, because of --allow-expiry".to_owned()
     } else {
         match Box::pin(describe(admin)).await {
@@ -74,11 +54,6 @@ pub async fn conclude(
                     all.until_ms = all.periods.iter().map(|it| it.until_ms).max().unwrap_or(0);
                 }
                 return Ok(notice(&all, NAMED_MAX));
-            }
-            Err(error) if is_unsupported(&error) => {
-                "warning: retention and expiry apply at once, and may delete old data: a grace \
-                 period requires feature level 10"
-                    .to_owned()
             }
             Err(error) => {
                 format!("warning: run `kontiki grace show` to see which data will expire: {error}")

@@ -1,7 +1,7 @@
 //! The parts of a shard in a backup, and the files that have their rows.
 //!
-//! A manifest either lists whole parts in order, as formats 1 and 2 do, or the shard is *composed*:
-//! the manifest lists each file once, and the index selects the rows of each part.
+//! A manifest either lists whole parts in order, or the shard is *composed*: the manifest lists
+//! each file once, and the index selects the rows of each part.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,10 +37,10 @@ impl Source {
         file::hashes_path(&self.backup, shard, self.number)
     }
 
-    /// Returns the entry for the manifest of the backup `own`, with no parts from `part` on.
-    fn listed(&self, own: &str, part: u64) -> File {
+    /// Returns the entry for the manifest of the backup `own`, if the shard is composed.
+    fn listed(&self, own: &str) -> File {
         let (backup, number) = (self.backup.clone(), self.number);
-        let reused = Reused { backup, number, parts: part..part, rows: 0 };
+        let reused = Reused { backup, number, parts: 0..0, rows: 0 };
         let mut file = File { reused: (self.backup != own).then_some(reused), ..self.file.clone() };
         if let Some(hashes) = &mut file.hashes {
             hashes.reused.clone_from(&file.reused);
@@ -114,23 +114,13 @@ impl Layout {
         for slice in self.entries.iter_mut().flat_map(|entry| &mut entry.content.slices) {
             slice.file = used.partition_point(|it| *it < slice.file) as u64;
         }
-        (used.iter().map(|it| self.sources[*it as usize].listed(own, 0)).collect(), self.entries)
+        (used.iter().map(|it| self.sources[*it as usize].listed(own)).collect(), self.entries)
     }
 
-    /// Like [`into_composed`](Self::into_composed) for whole parts. Those of each own file must be
-    /// consecutive.
-    pub(crate) fn into_listed(mut self, own: &str) -> (Vec<File>, Vec<Entry>) {
-        let (mut files, mut next) = (Vec::new(), None);
-        for entry in &mut self.entries {
-            let slice = std::mem::take(&mut entry.content).slices.remove(0);
-            if next.replace((slice.file, slice.part + 1)) != Some((slice.file, slice.part)) {
-                files.push(self.sources[slice.file as usize].listed(own, slice.part));
-            }
-            if let Some(reused) = files.last_mut().and_then(|file| file.reused.as_mut()) {
-                reused.parts.end += 1;
-                reused.rows += entry.rows;
-            }
-        }
-        (files, self.entries)
+    /// Like [`into_composed`](Self::into_composed) for a shard that has only whole parts in its own
+    /// files.
+    pub(crate) fn into_listed(mut self) -> (Vec<File>, Vec<Entry>) {
+        self.entries.iter_mut().for_each(|entry| entry.content = Content::default());
+        (self.sources.into_iter().map(|it| it.file).collect(), self.entries)
     }
 }

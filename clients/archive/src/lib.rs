@@ -20,6 +20,7 @@
 //! | `create`, `verify`, `restore`, `prune` | the operations on backups |
 //! | [`standby`], `changes` | apply each backup's changed ranges to a second cluster |
 //! | [`users`] | names the restored users whose origin is unknown |
+//! | [`floor`] | refuses a cluster whose feature level is too low |
 //! | `assemble` | writes a backup from rows that were read without a cluster |
 //!
 //! ```text
@@ -47,6 +48,7 @@ mod directory;
 mod draft;
 mod error;
 mod file;
+pub mod floor;
 pub mod grace;
 mod hashes;
 mod index;

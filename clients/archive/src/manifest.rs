@@ -14,9 +14,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::file::{self, hex_digest};
 
-/// Version of the backup format. A release reads all versions up to its own, so a backup has the
-/// oldest format with its fields. Format 2 adds indexes, sets and encryption. Format 3 adds
-/// `started_ms`, `composed` and `hashes`. Format 4 adds `fenced_ms`.
+/// Version of the backup format. A release reads all versions up to its own. Format 2 adds
+/// indexes, sets and encryption. Format 3 adds `started_ms`, `composed` and `hashes`. Format 4 adds
+/// `fenced_ms`.
 const FORMAT: u32 = 4;
 /// The start of the error for a manifest of a later release, which is not damaged.
 pub(crate) const UNSUPPORTED: &str = "unsupported format";
@@ -193,7 +193,7 @@ impl Manifest {
         shards: Vec<ShardFiles>,
     ) -> Self {
         Self {
-            format: 1,
+            format: FORMAT,
             backup_id,
             cluster_id: response.cluster_id.clone(),
             time_ms: response.time_ms,
@@ -211,18 +211,8 @@ impl Manifest {
         }
     }
 
-    /// Sets the fields of an incremental or encrypted backup, and the oldest format that has them.
+    /// Sets the fields of an incremental or encrypted backup.
     pub(crate) fn sign(mut self, set: Option<Set>, key: Option<&Key>) -> Self {
-        let has_index = self.shards.iter().any(|shard| shard.index.is_some());
-        self.format = if has_index || set.is_some() || key.is_some() { 2 } else { 1 };
-        let shares_rows = |shard: &ShardFiles| {
-            shard.composed.is_some() || shard.files.iter().any(|file| file.hashes.is_some())
-        };
-        if self.fenced_ms.is_some() {
-            self.format = FORMAT;
-        } else if self.started_ms.is_some() || self.shards.iter().any(shares_rows) {
-            self.format = 3;
-        }
         (self.set, self.key_id) = (set, key.map(|key| key.id().to_string()));
         self.hmac = key.map(|key| key.sign(Purpose::BackupManifest, &self.signed_bytes()));
         self
@@ -372,7 +362,7 @@ mod tests {
     fn a_change_is_detected_with_the_key_even_if_the_checksum_is_renewed() {
         let key = Key::generate();
         let (signed, bytes) = manifest().sign(None, Some(&key)).seal();
-        assert!(Manifest::read(&bytes).unwrap().is_signed_by(&key) && signed.format == 2);
+        assert!(Manifest::read(&bytes).unwrap().is_signed_by(&key));
         assert!(!signed.is_signed_by(&Key::generate()));
         let changes: [fn(&mut Manifest); 4] = [
             |it| it.shards[0].files.swap(0, 1),
@@ -413,7 +403,7 @@ mod tests {
             |text: &str| Manifest::read(text.as_bytes()).expect_err("the manifest is corrupt");
         assert_eq!(read_error(&text.replace("\"rows\": 10", "\"rows\": 11")), "checksum mismatch");
         assert!(!read_error(&text[..text.len() / 2]).is_empty());
-        let newer = text.replace("\"format\": 1", "\"format\": 5");
+        let newer = text.replace("\"format\": 4", "\"format\": 5");
         assert!(read_error(&newer).contains("reads up to 4"), "{}", read_error(&newer));
     }
 }

@@ -45,6 +45,7 @@ pub async fn restore(
         shard_count: u32::try_from(shard_count).unwrap_or(u32::MAX),
         feature_level: manifest.feature_level,
     };
+    crate::floor::require(admin).await?;
     let response = admin.begin_restore(request).await?;
     let restored: BTreeMap<u32, v1::RestoredShard> =
         response.shards.into_iter().map(|shard| (shard.shard, shard)).collect();

@@ -19,8 +19,8 @@ pub async fn all(admin: &Admin) -> Result<Vec<UserDescription>, Error> {
     }
 }
 
-/// Returns the lines to print after a restore, promotion or upgrade. It has succeeded by then, so a
-/// failure to list the users is left to `cluster health`, which also warns of them.
+/// Returns the lines to print after a restore or promotion. It has succeeded by then, so a failure
+/// to list the users is left to `cluster health`, which also warns of them.
 pub async fn in_doubt(admin: &Admin) -> Vec<String> {
     let users = all(admin).await.unwrap_or_default();
     let unknown = users.iter().filter(|user| user.origin() == UserOrigin::Unknown);
@@ -28,8 +28,7 @@ pub async fn in_doubt(admin: &Admin) -> Vec<String> {
     if !lines.is_empty() {
         let heading = "warning: these users may have had a password, so tokens with their names \
                        cannot rely on their roles. Declare each one external if it logs in with a \
-                       token, and otherwise local. An unfinished upgrade needs `kontiki cluster \
-                       raise-feature-level` first:";
+                       token, and otherwise local:";
         lines.insert(0, heading.to_owned());
     }
     lines

@@ -37,7 +37,8 @@ pub(crate) struct ShardWriter {
     /// All files, and the parts that were stored before this pass. Their ranges cover all keys.
     known: Layout,
     stored: StoredRows,
-    /// Whether a part may consist of rows in several files, which needs format 3.
+    /// Whether a part may consist of rows in several files. The catalog has no base, so its parts
+    /// do so only after a second pass.
     composes: bool,
     /// Whether files were stored before this pass.
     has_base: bool,
@@ -55,15 +56,13 @@ pub(crate) struct ShardWriter {
 }
 
 impl ShardWriter {
-    pub(crate) fn new(shard: u32, mut known: Layout, composes: bool) -> Self {
-        if composes {
-            known.exclude_smallest_backups();
-        }
+    pub(crate) fn new(shard: u32, mut known: Layout) -> Self {
+        known.exclude_smallest_backups();
         let mut writer = Self {
             shard,
             known,
             stored: StoredRows::default(),
-            composes,
+            composes: shard > 0,
             has_base: false,
             has_small_files: false,
             index_hashes_budget: 0,
@@ -139,8 +138,7 @@ impl ShardWriter {
     pub(crate) fn end_page(&mut self, page: &[latest::KnownRange]) -> bool {
         let end = page.last().map(|it| &it.last_key).filter(|key| !key.is_empty());
         match (end, self.entries.last_mut()) {
-            // An older node reads beyond the page.
-            (Some(end), _) => self.after = end.max(&self.after).clone(),
+            (Some(end), _) => self.after = end.clone(),
             (None, Some(last)) => last.last_key = Bytes::new(),
             (None, None) => {}
         }
@@ -148,14 +146,7 @@ impl ShardWriter {
     }
 
     /// Adds the known part with this range, which is unchanged.
-    pub(crate) async fn reuse(
-        &mut self,
-        draft: &Draft<'_>,
-        range: &latest::KnownRange,
-    ) -> Result<(), Error> {
-        if !self.composes {
-            self.flush(draft).await?;
-        }
+    pub(crate) fn reuse(&mut self, range: &latest::KnownRange) {
         let mut end = self.known.entries.len();
         if !range.last_key.is_empty() {
             (end, self.after) = (self.known_until(&range.last_key), range.last_key.clone());
@@ -169,7 +160,6 @@ impl ShardWriter {
             entry.content.hashes = Bytes::new();
         }
         self.entries.push(entry);
-        Ok(())
     }
 
     /// Adds a part that the node has sent, and stores its new rows.
@@ -260,13 +250,13 @@ impl ShardWriter {
 
     /// Writes the index after a complete pass.
     pub(crate) async fn finish(self, draft: &Draft<'_>) -> Result<ShardFiles, Error> {
-        let Self { shard, known, entries, composes, has_base, .. } = self;
-        let is_composed = (composes && has_base) || entries.iter().any(|it| !it.content.is_whole());
+        let Self { shard, known, entries, has_base, .. } = self;
+        let is_composed = has_base || entries.iter().any(|it| !it.content.is_whole());
         let has_digests = !entries.is_empty() && entries.iter().all(|it| !it.digest.is_empty());
         let (parts, rows) = (entries.len() as u64, entries.iter().map(|it| it.rows).sum());
         let (layout, name) = (Layout { entries, ..known }, &draft.name);
         let (files, entries) =
-            if is_composed { layout.into_composed(name) } else { layout.into_listed(name) };
+            if is_composed { layout.into_composed(name) } else { layout.into_listed() };
         let mut index = None;
         if is_composed || has_digests {
             index = Some(draft.write(file::index_path(name, shard), index::encode(entries)).await?);

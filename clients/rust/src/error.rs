@@ -129,7 +129,8 @@ impl Error {
             | Code::Unavailable
             | Code::DataLoss => ErrorKind::Unknown,
         };
-        Self::new(kind, message)
+        let code = if status.code() == Code::Unimplemented { codes::UNSUPPORTED } else { 0 };
+        Self { code, ..Self::new(kind, message) }
     }
 
     /// Whether the connection has failed, so that the next call should open a new one.
@@ -184,6 +185,7 @@ mod tests {
     fn a_call_that_an_older_node_lacks_says_to_upgrade() {
         let error = Error::from_status(&Status::unimplemented(""), "a:1");
         assert_eq!(error.to_string(), "a:1 does not support this call: upgrade the node");
+        assert_eq!(error.code, codes::UNSUPPORTED);
     }
 
     #[tokio::test]

@@ -111,8 +111,6 @@ impl Cluster {
         command
             .args(node.spec.arguments())
             .arg(&node.membership)
-            // Set through the environment: older releases used with `--compare` would reject these
-            // flags.
             .env("KONTIKI_KAFKA_LISTEN", node.spec.kafka.to_string())
             .env("KONTIKI_SQS_LISTEN", node.spec.sqs.to_string())
             .args(&self.settings)

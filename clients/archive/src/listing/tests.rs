@@ -37,8 +37,8 @@ async fn assert_newer_is_rejected(target: &Target) {
 async fn a_corrupt_newest_manifest_is_not_skipped() {
     let text = String::from_utf8(manifest(2_000)).unwrap();
     let changed = text.replace("\"paused_ms\": 0", "\"paused_ms\": 1");
-    let later_format = text.replace("\"format\": 1", "\"format\": 2");
-    for corrupt in ["", &text[..100], &changed, &later_format] {
+    let changed_format = text.replace("\"format\": 4", "\"format\": 3");
+    for corrupt in ["", &text[..100], &changed, &changed_format] {
         let (_dir, target) = target(&[(OLDER, manifest(1_000)), (NEWER, corrupt.into())]).await;
         assert_newer_is_rejected(&target).await;
     }
@@ -122,7 +122,6 @@ async fn a_fenced_backup_is_as_old_as_its_fence_but_follows_those_of_its_own_clu
         let mut it = Manifest::read(&manifest(time_ms)).unwrap();
         (it.cluster_id, it.fenced_ms) = (cluster.to_owned(), fenced_ms);
         let (it, bytes) = it.sign(None, None).seal();
-        assert_eq!(it.format, if fenced_ms.is_some() { 4 } else { 1 });
         target.put(&path(&it.original_name()), bytes.into()).await.unwrap();
         let NewestBackup { manifest, other_clusters, .. } = newest(&target, None).await.unwrap();
         assert_eq!(manifest.time_ms, expected_ms);

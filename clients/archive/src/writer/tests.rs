@@ -6,6 +6,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::*;
 use crate::layout::BACKUPS_MAX;
+use crate::manifest::{File, Reused};
 use crate::parts::PartReader;
 use crate::reader::Reader;
 use crate::{CreatedBackup, Target};
@@ -70,7 +71,7 @@ impl Model {
             let page = &writer.next_page()[..1];
             let rows = self.range(&writer.after, &page[0].last_key);
             if to_part(&rows).digest == page[0].digest {
-                writer.reuse(draft, &page[0]).await.unwrap();
+                writer.reuse(&page[0]);
             } else if !rows.is_empty() {
                 for rows in rows.chunks(rows.len().div_ceil(rows.len().div_ceil(PART_ROWS))) {
                     writer.add(draft, to_part(rows)).await.unwrap();
@@ -98,13 +99,13 @@ impl Model {
     }
 
     /// Makes a backup. It loses a cut after each of the `lost` numbers of parts.
-    async fn back_up(&mut self, composes: bool, lost: &[usize]) -> crate::Manifest {
+    async fn back_up(&mut self, lost: &[usize]) -> crate::Manifest {
         let (backup_id, target) = (self.random().slice(..16), self.target.clone());
         let header =
             v1::BeginBackupResponse { backup_id, time_ms: self.count.into(), ..Default::default() };
         let set = self.last.as_ref().map(|it| it.manifest.own_set());
         let mut draft = Draft::begin(&target, &header, set).await.unwrap();
-        let mut writer = ShardWriter::new(1, self.layout().await, composes);
+        let mut writer = ShardWriter::new(1, self.layout().await);
         for parts in lost {
             self.pass(&draft, &mut writer, *parts).await;
             self.insert(3);
@@ -119,6 +120,26 @@ impl Model {
         }
         let shards = writer.finish(&draft).await.map(|shard| vec![shard]);
         self.last.insert(draft.finish(shards).await.unwrap()).manifest.clone()
+    }
+
+    /// Repeats the last backup, a full one, as an incremental one in the layout of format 2.
+    async fn reuse_whole_parts(&mut self) {
+        let (backup_id, target) = (self.random().slice(..16), self.target.clone());
+        let header =
+            v1::BeginBackupResponse { backup_id, time_ms: self.count.into(), ..Default::default() };
+        let set = self.last.as_ref().map(|it| it.manifest.own_set());
+        let draft = Draft::begin(&target, &header, set).await.unwrap();
+        let (Layout { sources, mut entries }, mut files) = (self.layout().await, Vec::new());
+        for entry in &mut entries {
+            let slice = std::mem::take(&mut entry.content).slices.remove(0);
+            let Source { backup, number, file, .. } = &sources[slice.file as usize];
+            let (backup, parts) = (backup.clone(), slice.part..slice.part + 1);
+            let reused = Some(Reused { backup, number: *number, parts, rows: entry.rows });
+            files.push(File { reused, hashes: None, ..file.clone() });
+        }
+        let index = draft.write(file::index_path(&draft.name, 1), index::encode(entries)).await;
+        let shard = ShardFiles { shard: 1, files, index: Some(index.unwrap()), composed: None };
+        self.last = Some(draft.finish(Ok::<_, Error>(vec![shard])).await.unwrap());
     }
 
     async fn assert_restores(&self) {
@@ -138,11 +159,11 @@ impl Model {
 #[tokio::test]
 async fn each_backup_after_scattered_growth_of_1_percent_is_small_and_has_few_files() {
     let mut model = Model::new(1_500);
-    model.back_up(true, &[]).await;
+    model.back_up(&[]).await;
     for round in 1..=48 {
         model.insert(model.rows.len() / 100);
         model.modify();
-        let manifest = model.back_up(true, &[]).await;
+        let manifest = model.back_up(&[]).await;
         let (own, files) = (manifest.own_bytes(), manifest.shards[0].files.len());
         assert!(own <= model.rows.len() as u64 * 264 / 20, "round {round}: {own} bytes");
         assert!(files <= BACKUPS_MAX, "round {round}: {files} files");
@@ -158,7 +179,7 @@ fn merges_limit_the_number_of_backups_and_the_copied_bytes() {
     let source = |backup: u64, bytes| Source {
         backup: backup.to_string(),
         number: 0,
-        file: crate::manifest::File { bytes, ..file.clone() },
+        file: File { bytes, ..file.clone() },
         is_excluded: false,
     };
     for fraction in [50, 100, 1_000, 100_000] {
@@ -180,31 +201,29 @@ fn merges_limit_the_number_of_backups_and_the_copied_bytes() {
 #[tokio::test]
 async fn lost_cuts_leave_the_rows_of_the_last_one_and_store_no_row_twice() {
     let mut model = Model::new(2_000);
-    let manifest = model.back_up(false, &[3, 1, 6, 99, 2]).await;
+    let manifest = model.back_up(&[3, 1, 6, 99, 2]).await;
     model.assert_restores().await;
     let stored: u64 = manifest.shards[0].files.iter().map(|file| file.rows).sum();
     assert!(stored <= 2_000 + 5 * 4, "{stored} rows");
     assert_eq!(manifest.time_ms, 1 << 30);
     assert_eq!(manifest.original_name(), model.last.as_ref().unwrap().name);
     model.insert(20);
-    assert!(model.back_up(true, &[2, 5]).await.own_bytes() < manifest.bytes() / 20);
+    assert!(model.back_up(&[2, 5]).await.own_bytes() < manifest.bytes() / 20);
     model.assert_restores().await;
     model.rows.clear();
-    model.back_up(true, &[]).await;
+    model.back_up(&[]).await;
     model.assert_restores().await;
 }
 
 #[tokio::test]
-async fn whole_parts_have_format_2_and_are_a_base_for_single_rows() {
+async fn reused_whole_parts_of_format_2_restore_and_are_a_base_for_single_rows() {
     let mut model = Model::new(2_000);
-    for _ in 0..3 {
-        assert_eq!(model.back_up(false, &[]).await.format, 2);
-        model.assert_restores().await;
-        model.insert(2);
-    }
-    model.insert(18);
-    let manifest = model.back_up(true, &[]).await;
-    assert!(manifest.format == 3 && manifest.own_bytes() < 2_000 * 264 / 20, "{manifest:?}");
+    model.back_up(&[]).await;
+    model.reuse_whole_parts().await;
+    model.assert_restores().await;
+    model.insert(20);
+    let manifest = model.back_up(&[]).await;
+    assert!(manifest.own_bytes() < 2_000 * 264 / 20, "{manifest:?}");
     model.assert_restores().await;
 }
 
@@ -212,7 +231,7 @@ async fn whole_parts_have_format_2_and_are_a_base_for_single_rows() {
 async fn a_file_that_proves_damaged_is_not_used() {
     for damaged in [&["hashes-1"][..], &["hashes-1", "shard-1"]] {
         let mut model = Model::new(1_200);
-        let full = model.back_up(true, &[]).await;
+        let full = model.back_up(&[]).await;
         assert!(full.shards[0].files[0].hashes.is_some());
         for directory in damaged {
             let path = format!("{}/{directory}/000000.zst", full.original_name());
@@ -222,44 +241,19 @@ async fn a_file_that_proves_damaged_is_not_used() {
         }
         // The earlier parts are reused before the damage shows.
         model.rows.pop_last();
-        let own_bytes = model.back_up(true, &[]).await.own_bytes();
+        let own_bytes = model.back_up(&[]).await.own_bytes();
         assert_eq!(own_bytes > full.bytes() / 2, damaged.len() == 2);
         model.assert_restores().await;
     }
 }
 
 #[tokio::test]
-async fn nothing_is_reused_or_read_twice_if_an_older_node_ignores_the_known_ranges() {
-    let mut model = Model::new(0);
-    let header =
-        v1::BeginBackupResponse { backup_id: model.random().slice(..16), ..Default::default() };
-    let draft = Draft::begin(&model.target, &header, None).await.unwrap();
-    let keys = (0..99).map(|key| Bytes::from(vec![key])).chain([Bytes::new()]);
-    let entries = keys.map(|last_key| Entry { last_key, ..Entry::default() }).collect();
-    let mut writer = ShardWriter::new(1, Layout { entries, ..Layout::default() }, false);
-    // The first 10 and the last 20 rows have been deleted. The stream passes the first page.
-    let page = writer.next_page();
-    for key in 10..80 {
-        let mut part = to_part(&[v1::BackupRow { key: vec![key].into(), ..Default::default() }]);
-        part.digest.clear();
-        writer.add(&draft, part).await.unwrap();
-    }
-    assert!(page.len() == PAGE_RANGES && !writer.end_page(&page));
-    assert_eq!(writer.after, [79].as_slice());
-    assert!(writer.end_page(&writer.next_page()));
-    writer.end_pass(&draft).await.unwrap();
-    let ShardFiles { files, index, .. } = writer.finish(&draft).await.unwrap();
-    let files = Vec::from_iter(files.into_iter().map(|file| (file.rows, file.reused)));
-    assert_eq!((files, index), (vec![(70, None)], None));
-}
-
-#[tokio::test]
 async fn the_index_keeps_the_hashes_of_a_part_that_has_changed_earlier() {
     let mut model = Model::new(3_000);
-    model.back_up(true, &[]).await;
+    model.back_up(&[]).await;
     model.rows.pop_first();
     for _ in 0..2 {
-        model.back_up(true, &[]).await;
+        model.back_up(&[]).await;
         assert!(!model.layout().await.entries[0].content.hashes.is_empty());
     }
 }

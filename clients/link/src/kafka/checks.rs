@@ -260,7 +260,6 @@ impl Migration {
         };
         let (recent, failure) = Box::pin(self.source.offsets(cluster, oldest)).await;
         failure.map_or(Ok(()), Err)?;
-        let has_grace = Box::pin(kontiki_archive::grace::is_supported(&self.destination)).await?;
         let mut findings = Vec::new();
         for topic in cluster.topics.keys() {
             let (mut count, mut unconsumed) = (0, BTreeMap::<&String, u64>::new());
@@ -282,24 +281,19 @@ impl Migration {
                 }
             }
             let mut detail = format!("retention would delete about {count} of its records");
-            if has_grace && !options.allow_expiry {
+            if !options.allow_expiry {
                 detail += " after the grace period";
             }
             for (name, count) in &unconsumed {
                 detail += &format!(", including {count} that group {name} has not consumed");
             }
             detail += ": to keep them, raise the topic's retention in the source";
-            let (outcome, advice) = match (options.allow_expiry, has_grace) {
-                (false, false) => (Unconfirmed, ", or finish Kontiki's upgrade for a grace period"),
-                (false, true) if !unconsumed.is_empty() => {
-                    (Unconfirmed, "; or let the groups catch up, or add them to exclude_groups")
-                }
-                _ => (Warning, ""),
-            };
-            detail += advice;
-            if outcome == Unconfirmed {
-                detail += "; --allow-expiry deletes the old records of all topics at once";
+            let needs_consent = !options.allow_expiry && !unconsumed.is_empty();
+            if needs_consent {
+                detail += "; or let the groups catch up, or add them to exclude_groups; \
+                           --allow-expiry deletes the old records of all topics at once";
             }
+            let outcome = if needs_consent { Unconfirmed } else { Warning };
             if count > 0 {
                 findings.push(Finding::new(format!("topic {topic}"), outcome, detail));
             }

@@ -32,6 +32,7 @@ impl Migration {
         options: &Promotion,
         notice: Notice<'_>,
     ) -> Result<String, Error> {
+        kontiki_archive::floor::require(&self.destination).await?;
         if options.force {
             return Box::pin(self.promote_without_source(options, notice)).await;
         }
@@ -47,9 +48,7 @@ impl Migration {
         conclude(&findings, notice)?;
         ends.extend(accepted);
         let count = Box::pin(self.promote_all(&mut mirrors, ends, options, notice)).await?;
-        let (cluster, mut current) = self.describe().await?;
-        // A cluster with a lower feature level does not store the offsets.
-        current.promoted.extend(mirrors.promoted);
+        let (cluster, current) = self.describe().await?;
         let late = Box::pin(self.late(&cluster, &current, true, None)).await?.findings;
         let new = late.iter().filter(|it| !it.refuses() && !findings.contains(it));
         new.for_each(|it| notice(&it.to_string()));

@@ -21,8 +21,6 @@ pub(super) const BATCH_MAX: usize = 1_000;
 const UNIT_BYTES: usize = 4 << 20;
 /// Number of attempts of a call whose outcome is unknown. Repeating a settlement is harmless.
 const ATTEMPTS_MAX: usize = 3;
-/// The longest wait of a settlement that an older node cannot postpone.
-const LEGACY_DELAY_MAX: Duration = Duration::from_secs(1);
 /// The error class of failed and rejected deliveries, for the queue's `backoff.class.http`.
 const ERROR_CLASS: &str = "http";
 
@@ -190,11 +188,6 @@ async fn settle(link: &Push, monitor: &Monitor, action: &Action, receipts: &[Str
         if result.as_ref().is_err_and(Error::is_retriable) {
             result = call(link, action, receipts).await;
         }
-    }
-    // During an upgrade, a node may not know postponements. Expired leases would use attempts.
-    if let (Action::Postpone(delay), Err(_)) = (action, &result) {
-        tokio::time::sleep(LEGACY_DELAY_MAX.min(*delay)).await;
-        result = call(link, &Action::Unattempted, receipts).await;
     }
     let counter = match action {
         Action::Acknowledge => Some(&monitor.delivered),

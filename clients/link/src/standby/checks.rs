@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use kontiki_archive::encrypted_members;
 use kontiki_archive::standby::{self, State};
+use kontiki_archive::{encrypted_members, floor};
 use kontiki_client::{Admin, latest, v1};
 use tokio::time::timeout;
 
@@ -13,9 +13,6 @@ use crate::{Error, Finding};
 
 /// The time within which a cluster or the store must answer the checks.
 const TIMEOUT: Duration = Duration::from_secs(8);
-/// The feature levels of standbys and of planned switches.
-const STANDBY_LEVEL: u32 = 9;
-const SWITCH_LEVEL: u32 = 10;
 const NOT_ENCRYPTED: &str = "the primary's disks are encrypted, but the standby's are not \
                              encrypted: set storage.key_file on its nodes \
                              (docs/operate/encryption.md), or allow_unencrypted = true in the link";
@@ -32,8 +29,8 @@ struct Side {
 impl Side {
     async fn read(role: &'static str, admin: &Admin) -> Result<Self, Error> {
         let cluster = admin.latest().describe_cluster(Default::default()).await?;
-        let is_old = role == "primary" && cluster.feature_level < STANDBY_LEVEL;
-        let state = if is_old { State::default() } else { standby::describe(admin).await? };
+        floor::check(cluster.feature_level)?;
+        let state = standby::describe(admin).await?;
         let request = v1::ListUsersRequest { after: String::new(), limit: 10_000 };
         let users = admin.list_users(request).await.unwrap_or_default().users;
         Ok(Self { role, cluster, state, users: users.into_iter().map(|it| it.name).collect() })
@@ -47,19 +44,13 @@ impl Side {
 
     /// Returns the reasons why this cluster cannot take part in a planned switch now.
     fn switch_obstacles(&self) -> impl Iterator<Item = String> {
-        let (role, level) = (self.role, self.cluster.feature_level);
-        let old = (level < SWITCH_LEVEL).then(|| {
-            format!(
-                "the {role} is at feature level {level}, and needs {SWITCH_LEVEL}: upgrade its \
-                 nodes, then run `kontiki cluster raise-feature-level`"
-            )
-        });
+        let role = self.role;
         let problems = self.cluster.health.iter().flat_map(|it| &it.problems);
         let lasting = problems.filter(move |it| match it.kind.as_str() {
             "shard_halted" | "no_quorum" | "batch_lost" => true,
             kind => kind == if role == "primary" { "starting" } else { "low_disk" },
         });
-        old.into_iter().chain(lasting.map(move |it| format!("in the {role}, {}", it.text)))
+        lasting.map(move |it| format!("in the {role}, {}", it.text))
     }
 }
 
@@ -112,7 +103,7 @@ impl Standby {
                 let users = standby.lacks("alter access").filter(|_| has_users);
                 findings
                     .extend(standby.lacks("alter cluster").into_iter().chain(users).map(denied));
-                findings.extend(self.check_unused(&standby.state).await);
+                findings.extend(check_unused(&standby.state));
                 findings.extend(standby.switch_obstacles().map(switch));
                 // Without the store, a partly applied backup cannot be promoted.
                 let is_partial =
@@ -157,22 +148,6 @@ impl Standby {
         Ok(())
     }
 
-    async fn check_unused(&self, state: &State) -> Option<Finding> {
-        let obstacle = match &state.switch_status {
-            Some(status) if status.obstacle.is_empty() && status.only_default_store => {
-                let text = "it has the event store _events: if that has events, use a new cluster";
-                return Some(Finding::new("standby", Warning, text));
-            }
-            Some(status) => Some(&*status.obstacle).filter(|it| !it.is_empty())?,
-            // An older node shows only the topics that the link may see.
-            None => {
-                let listed = self.standby.list_topics(v1::ListTopicsRequest::default()).await;
-                listed.ok()?.topics.first().map(|_| "it has topics or queues: use a new cluster")?
-            }
-        };
-        Some(Finding::new("standby", Blocked, obstacle))
-    }
-
     /// Returns the findings that need no primary. A check that cannot run must not stop a failover.
     pub(super) async fn check_failover(&self, state: &State) -> Vec<Finding> {
         let mut findings = self.left_behind();
@@ -199,6 +174,15 @@ fn loses_encryption(
     standby: &latest::DescribeClusterResponse,
 ) -> bool {
     encrypted_members(primary).any(|it| it) && !encrypted_members(standby).all(|it| it)
+}
+
+fn check_unused(state: &State) -> Option<Finding> {
+    let status = state.switch_status.as_ref()?;
+    if !status.obstacle.is_empty() {
+        return Some(Finding::new("standby", Blocked, &*status.obstacle));
+    }
+    let text = "it has the event store _events: if that has events, use a new cluster";
+    status.only_default_store.then(|| Finding::new("standby", Warning, text))
 }
 
 /// A failover needs a backup. A planned switch makes its own.

@@ -66,7 +66,7 @@ impl Standby {
         }
         let state = standby::describe(&self.standby).await?;
         let (new, old) = (status(&state)?, state.backup.unwrap_or_default().cluster_id);
-        // The switch is complete without this step. The old primary may be gone, or too old for it.
+        // The switch is complete without this step. The old primary may be gone.
         let (admin, number) = (self.primary.admin(), new.decided_number);
         let finish = take_step(&admin, SwitchStep::Finish, number, &old, &new);
         if !matches!(timeout(PRIMARY_TIMEOUT, Box::pin(finish)).await, Ok(Ok(()))) {
@@ -177,7 +177,7 @@ impl Standby {
 }
 
 fn status(state: &State) -> Result<SwitchStatus, Error> {
-    let text = "a node's release has no planned switches: upgrade both clusters";
+    let text = "a cluster reports no status of planned switches: check that it is healthy";
     state.switch_status.clone().ok_or_else(|| Error::Conflict(text.to_owned()))
 }
 

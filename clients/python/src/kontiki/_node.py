@@ -10,7 +10,7 @@ from kontiki._channels import BlockingChannel, Call, Channel
 from kontiki.conversion import Metadata
 from kontiki.errors import ClosedError, InvalidError
 
-# Half of the default `grpc.streams_max` of older nodes, beyond which calls wait for others to end.
+# Half of the lowest default of `grpc.streams_max`, beyond which calls wait for others to end.
 _CALLS_PER_CHANNEL = 128
 _CHANNELS_MAX = 32
 # Streams may never end, so they must leave room for other calls.

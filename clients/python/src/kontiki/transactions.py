@@ -113,8 +113,8 @@ class AsyncTransactionCalls:
                 idempotent=True,
                 check=check,
             )
-            texts = list(response.metadata) or [""] * len(page)  # Older nodes omit them.
-            for number, position, text in zip(page, response.positions, texts, strict=True):
+            found = zip(page, response.positions, response.metadata, strict=True)
+            for number, position, text in found:
                 offset = position.offset if position.HasField("offset") else None
                 offsets[number] = offset, text
         return offsets

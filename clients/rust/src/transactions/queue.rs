@@ -290,9 +290,7 @@ impl QueueProcessor {
 /// Whether an error is caused by the client's permissions or the cluster's version. Counting it as
 /// a failed delivery would dead-letter the whole queue.
 fn refuses_every_unit(error: &Error) -> bool {
-    // A node of an older release has no transaction service; its status has no error code.
-    let is_old_node = error.kind == v1::ErrorKind::Invalid && error.code == 0;
-    error.kind == v1::ErrorKind::Denied || error.code == codes::UNSUPPORTED || is_old_node
+    error.kind == v1::ErrorKind::Denied || error.code == codes::UNSUPPORTED
 }
 
 /// Whether the error of a step ends a run. A CONFLICT does not if it comes from a receive: another

@@ -20,6 +20,9 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use super::output::{self, line};
 use super::{CommandError, Globals, key};
 
+// The archive is a client, and cannot depend on the state machines.
+const _: () = assert!(kontiki_archive::floor::LEVEL == FeatureLevel::FLOOR.0);
+
 /// Subcommands of `kontiki backup`.
 #[derive(Debug, Subcommand)]
 pub enum BackupCommand {
@@ -180,9 +183,7 @@ async fn finish(
     globals: &Globals,
 ) -> Result<(), CommandError> {
     let (name, manifest) = (&created.name, &created.manifest);
-    if manifest.feature_level >= FeatureLevel::LAST_BACKUP.0
-        && let Err(error) = kontiki_archive::record(admin, manifest).await
-    {
+    if let Err(error) = kontiki_archive::record(admin, manifest).await {
         output::notice(&format!("warning: the metrics do not show backup {name}: {error}"));
     }
     warn_of_fence(name, manifest);

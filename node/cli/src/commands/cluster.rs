@@ -120,9 +120,6 @@ pub(super) async fn run(command: ClusterCommand, globals: &Globals) -> Result<()
         ClusterCommand::RaiseFeatureLevel { level } => {
             let request = v1::RaiseFeatureLevelRequest { level: level.unwrap_or(0) };
             let level = admin.raise_feature_level(request).await?.feature_level;
-            for line in kontiki_archive::users::in_doubt(&admin).await {
-                super::output::notice(&line);
-            }
             let text = format!("Feature level is now {level}");
             print_result(json, &text, || json!({ "feature_level": level }))
         }

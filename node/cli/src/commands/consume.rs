@@ -237,7 +237,7 @@ async fn start_offsets(
 }
 
 /// For each topic, partition and end offset, returns the offset of the `count`th record before that
-/// end. With older nodes, it can be below the log start.
+/// end, or the log start if there are fewer.
 pub(super) async fn rewind(
     client: &Client,
     ends: &[(String, u32, u64)],
@@ -255,7 +255,8 @@ pub(super) async fn rewind(
         let queries = chunk.iter().map(|(topic, partition, end)| Query {
             topic: topic.clone(),
             partition: *partition,
-            at: Some(At::Latest(true)),
+            // Without `at`, a node that ignores `last_records` refuses the query.
+            at: (count == 0).then_some(At::Latest(true)),
             last_records: count,
             before_offset: *end,
         });
@@ -267,8 +268,7 @@ pub(super) async fn rewind(
                 let error = CommandError::from(kontiki_client::Error::from(error));
                 return Err(error.context(format!("{topic}/{partition}")));
             }
-            // An older node returns the latest offset.
-            offsets.push(result.offset.min(end.saturating_sub(count)));
+            offsets.push(result.offset.min(*end));
         }
     }
     Ok(offsets)

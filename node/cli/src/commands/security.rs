@@ -20,7 +20,7 @@ pub struct SecurityArgs {
     /// Allow sending a password or token to another machine without TLS; KONTIKI_TLS=false does the
     /// same
     #[arg(long, global = true, hide_short_help = true)]
-    // In a profile, `tls = false` is merely the default. Older releases refuse this key.
+    // In a profile, `tls = false` is merely the default.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) allow_plain_text: bool,
     /// CA certificate for verifying the nodes, in PEM format [default: the system's trust store]

@@ -129,20 +129,7 @@ impl QuotaArgs {
         let mut request = v1::AlterUserLimitsRequest::default();
         (request.name, request.connections) = (name.to_owned(), connections);
         (request.requests_per_s, request.bytes_per_s) = (requests_per_s, bytes_per_s);
-        match admin.alter_user_limits(request).await {
-            // This error means that the node is too old for this RPC, so use the older one below.
-            Err(error) if error.kind == v1::ErrorKind::Invalid && error.code == 0 => {}
-            done => return Ok(done.map(drop)?),
-        }
-        let user = all_users(admin).await?.into_iter().find(|user| user.name == name);
-        let current = user.and_then(|user| user.quota).unwrap_or_default();
-        let quota = Some(v1::Quota {
-            connections: connections.unwrap_or(current.connections),
-            requests_per_s: requests_per_s.unwrap_or(current.requests_per_s),
-            bytes_per_s: bytes_per_s.unwrap_or(current.bytes_per_s),
-        });
-        let request = v1::AlterUserRequest { name: name.to_owned(), quota, ..Default::default() };
-        Ok(admin.alter_user(request).await.map(drop)?)
+        Ok(admin.alter_user_limits(request).await.map(drop)?)
     }
 }
 
@@ -312,7 +299,6 @@ async fn list(admin: &Admin, json: bool) -> Result<(), CommandError> {
     )
 }
 
-/// Returns `None` if the node runs an older release.
 fn origin(user: &latest::UserDescription) -> Option<&'static str> {
     use latest::UserOrigin::{External, Local, Unknown};
     let names = [(Local, "local"), (External, "external"), (Unknown, "unknown")];

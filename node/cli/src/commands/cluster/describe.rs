@@ -1,14 +1,12 @@
 //! `kontiki cluster describe`: prints nodes and shards as tables.
 
+use kontiki_broker::FeatureLevel;
 use kontiki_client::{Admin, latest as v1};
 use serde_json::{Value, json};
 
 use super::{autopilot, health};
 use crate::commands::output::{self, format_duration, line, list};
 use crate::commands::{CommandError, moves};
-
-/// The feature level from which all nodes can list partition moves.
-const PARTITION_MOVES_LEVEL: u32 = 9;
 
 pub(super) async fn run(admin: &Admin, json: bool) -> Result<(), CommandError> {
     let cluster = admin.latest().describe_cluster(v1::DescribeClusterRequest {}).await?;
@@ -52,8 +50,9 @@ async fn partition_moves(
     admin: &Admin,
     cluster: &v1::DescribeClusterResponse,
 ) -> Option<Vec<v1::PartitionMove>> {
-    if cluster.feature_level < PARTITION_MOVES_LEVEL {
-        return Some(Vec::new());
+    // A cluster that is still raising itself would make this call wait until its timeout.
+    if cluster.feature_level < FeatureLevel::FLOOR.0 {
+        return None;
     }
     match admin.latest().list_partition_moves(v1::ListPartitionMovesRequest::default()).await {
         Ok(response) => Some(response.moves),

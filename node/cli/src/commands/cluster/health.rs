@@ -73,8 +73,7 @@ fn node_shortage(cluster: &v1::DescribeClusterResponse, nodes: usize) -> Option<
 /// Returns a one-line reason why the cluster is unhealthy, or `None` if it is healthy.
 fn unhealthy_reason(cluster: &v1::DescribeClusterResponse, nodes: usize) -> Option<String> {
     let Some(health) = &cluster.health else {
-        let node = cluster.answered_by;
-        return Some(format!("node {node} runs an older release that does not report health"));
+        return Some(format!("node {} has not reported its health", cluster.answered_by));
     };
     if let Some(reason) = node_shortage(cluster, nodes) {
         return Some(reason);

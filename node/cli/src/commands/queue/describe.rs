@@ -23,7 +23,7 @@ pub(super) async fn run(
 ) -> Result<(), CommandError> {
     let request = v1::DescribeQueueRequest { queue };
     let response = client.admin().latest().describe_queue(request).await?;
-    let figures = processing::fetch(client, &response.queue).await?;
+    let figures = client.describe_processing(&response.queue).await?;
     let statistics = statistics(&response);
     let breaker = breaker_name(response.breaker());
     if json {
@@ -39,7 +39,7 @@ pub(super) async fn run(
             "breaker": breaker,
             "counted_messages": response.counted_messages,
             "counted_bytes": response.counted_bytes,
-            "processing": figures.as_ref().map(processing::json),
+            "processing": processing::json(&figures),
         });
         for (name, value) in statistics {
             document[name] = Value::from(value);
@@ -69,7 +69,7 @@ pub(super) async fn run(
         rows.push(vec!["breaker".to_owned(), breaker.to_owned()]);
     }
     output::table(&["MESSAGES", "NUMBER"], &rows)?;
-    figures.as_ref().map_or(Ok(()), processing::print)?;
+    processing::print(&figures)?;
     if is_terminal { print_settings(response.settings, all) } else { Ok(()) }
 }
 

@@ -1,20 +1,9 @@
 //! The processing figures in `kontiki queue describe`.
 
-use kontiki_client::Client;
-use kontiki_client::v1::{DescribeProcessingResponse as Figures, ErrorKind};
+use kontiki_client::v1::DescribeProcessingResponse as Figures;
 use serde_json::{Value, json};
 
 use crate::commands::{CommandError, output};
-
-/// Returns a queue's figures; `None` if the node is too old to report them.
-pub(super) async fn fetch(client: &Client, queue: &str) -> Result<Option<Figures>, CommandError> {
-    match client.describe_processing(queue).await {
-        Ok(figures) => Ok(Some(figures)),
-        // The client reports an unknown call as invalid. The queue's name is known to be valid.
-        Err(error) if error.kind == ErrorKind::Invalid => Ok(None),
-        Err(error) => Err(error.into()),
-    }
-}
 
 pub(super) fn json(figures: &Figures) -> Value {
     json!({
