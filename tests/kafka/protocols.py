@@ -44,7 +44,7 @@ for sent in [producer.send("mixed", value, key, headers) for key, value, headers
     sent.get(30)
 producer.close()
 
-wanted = ["--filter", 'headers.region == "eu"', "--from=earliest", "--max-records=2"]
+wanted = ["--filter", 'headers.region == "eu"', "--from=earliest", "--count=2"]
 lines = kontiki("subscribe", "mixed", *wanted, "--output=json").splitlines()
 found = [(one["key"], one["value"]) for one in map(json.loads, lines)]
 assert found == [("a", "long " * 100), ("c", None)], found

@@ -34,7 +34,7 @@ def send(cluster, queue, bodies):
 
 
 def drain(cluster, queue):
-    return cluster.json(f"queue receive {queue} --max=1000 --wait-ms=1000 --ack")
+    return cluster.json(f"queue receive {queue} --count=1000 --wait=1s --ack")
 
 
 def count(cluster, queue):

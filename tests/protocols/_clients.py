@@ -140,7 +140,7 @@ class CommandLine(Client):
         command("queue", "send", name, message.body.decode(), *flags)
 
     def read(self, name: str) -> Message:
-        output = command("queue", "receive", name, "--wait-ms=60s", "--output=json")
+        output = command("queue", "receive", name, "--wait=60s", "--output=json")
         message = json.loads(output)[0]
         pairs = [(it["name"], it["value"].encode()) for it in message["headers"]]
         return of_headers(message["body"].encode(), pairs)

@@ -100,7 +100,7 @@ def check_filled_over_sqs_and_emptied_over_grpc_and_back() -> None:
     queue, all_bodies = Queue(), [f"ü {n}" for n in range(100)]
     for body in all_bodies:
         queue.send(body)
-    printed = kontiki("queue", "receive", queue.name, "--max", "100", "--ack")
+    printed = kontiki("queue", "receive", queue.name, "--count", "100", "--ack")
     assert [message["body"] for message in json.loads(printed)] == all_bodies
     assert queue.counts() == [0, 0, 0]
     kontiki("publish", "", "--key", queue.name, lines="\n".join(all_bodies))

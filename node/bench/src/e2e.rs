@@ -19,7 +19,7 @@ pub struct E2eArgs {
     #[arg(long, default_value_t = 5_000)]
     rate: u64,
     /// Duration of the run, such as 30s.
-    #[arg(long = "duration", alias = "seconds", value_name = "DURATION")]
+    #[arg(long = "duration", value_name = "DURATION")]
     #[arg(value_parser = crate::parse_seconds)]
     seconds: Option<u64>,
 }

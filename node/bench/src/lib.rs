@@ -336,10 +336,9 @@ fn parse_ms(text: &str) -> Result<u64, String> {
     parse_quantity(Unit::Time, text)
 }
 
-/// Parses a number of seconds, or a duration with a unit, which is rounded up to seconds.
+/// Parses a duration, and rounds it up to seconds.
 fn parse_seconds(text: &str) -> Result<u64, String> {
-    let seconds = text.parse::<u64>().or_else(|_| parse_ms(text).map(|ms| ms.div_ceil(1_000)));
-    seconds.map_err(|_| "expected a duration such as 30s or 5min".to_owned())
+    parse_ms(text).map(|ms| ms.div_ceil(1_000))
 }
 
 fn parse_quantity<T: TryFrom<i64>>(unit: Unit, text: &str) -> Result<T, String> {

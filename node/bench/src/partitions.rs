@@ -24,7 +24,7 @@ pub struct PartitionsArgs {
     #[arg(long)]
     queues: bool,
     /// Time to measure the idle cluster, such as 30s.
-    #[arg(long = "duration", alias = "seconds", value_name = "DURATION")]
+    #[arg(long = "duration", value_name = "DURATION")]
     #[arg(value_parser = crate::parse_seconds)]
     seconds: Option<u64>,
 }

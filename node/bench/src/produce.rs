@@ -29,7 +29,7 @@ pub struct ProduceArgs {
     #[arg(long, default_value_t = 1)]
     partitions: u32,
     /// Maximum time that the producer waits to fill a batch, such as 5ms.
-    #[arg(long = "linger", alias = "linger-ms", value_name = "DURATION")]
+    #[arg(long = "linger", value_name = "DURATION")]
     #[arg(value_parser = crate::parse_ms)]
     linger_ms: Option<u64>,
 }

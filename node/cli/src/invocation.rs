@@ -27,7 +27,7 @@ pub struct Invocation {
     operands: Vec<String>,
     /// The last value of each argument, by `--long-name` or, if it is positional, by its id.
     arguments: BTreeMap<String, String>,
-    /// Problems that do not stop the command, because scripts for earlier releases may have them.
+    /// Flags without effect that do not stop the command.
     pub warnings: Vec<String>,
 }
 
@@ -42,7 +42,7 @@ pub fn parse<Cli: Parser>(words: &[OsString]) -> Result<(Cli, Invocation), Error
         Err(error) => return Err(version_or(error, &root, words)),
     };
     let mut invocation = Invocation::default();
-    invocation.collect(&root, &matches, words)?;
+    invocation.collect(&root, &matches)?;
     invocation.warnings.extend(unused::check(&invocation)?);
     Ok((Cli::from_arg_matches(&matches)?, invocation))
 }
@@ -76,17 +76,12 @@ impl Invocation {
         self.command.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with(' '))
     }
 
-    fn collect(
-        &mut self,
-        command: &Command,
-        matches: &ArgMatches,
-        words: &[OsString],
-    ) -> Result<(), Error> {
+    fn collect(&mut self, command: &Command, matches: &ArgMatches) -> Result<(), Error> {
         // The last subcommand also has the global arguments of those above it.
         if let Some((name, matches)) = matches.subcommand() {
             self.command = format!("{} {name}", self.command).trim_start().to_owned();
             let command = command.find_subcommand(name).expect("the parser has matched it");
-            return self.collect(command, matches, words);
+            return self.collect(command, matches);
         }
         for argument in command.get_arguments() {
             let id = argument.get_id().as_str();
@@ -97,7 +92,7 @@ impl Invocation {
             let values = Vec::from_iter(values.map(|value| value.to_string_lossy().into_owned()));
             let name = argument.get_long().map_or(id.to_owned(), |long| format!("--{long}"));
             let value = values.last().cloned().unwrap_or_default();
-            self.warnings.extend(check_unit(argument, &name, &value, words)?);
+            check_unit(argument, &name, &value)?;
             self.arguments.insert(name, value);
             if argument.is_positional() {
                 self.operands.extend(values);
@@ -107,24 +102,16 @@ impl Invocation {
     }
 }
 
-/// Refuses a duration without a unit: `--max-age 3600` must not silently mean 3.6 seconds. Under a
-/// name that a release had, the number keeps its meaning.
-fn check_unit(
-    argument: &Arg,
-    flag: &str,
-    value: &str,
-    words: &[OsString],
-) -> Result<Option<String>, Error> {
+/// Refuses a duration without a unit: `--max-age 3600` must not silently mean 3.6 seconds.
+fn check_unit(argument: &Arg, flag: &str, value: &str) -> Result<(), Error> {
     let is_duration = argument.get_value_names().is_some_and(|names| names == [DURATION]);
     let is_number = value.parse::<u64>().is_ok_and(|number| number > 0);
-    // An alias such as --wait-ms names its unit, and --timeout is documented to count seconds.
-    let is_own_name = flag != "--timeout" && words.iter().any(|word| flag_of(word) == flag);
-    if !(is_duration && is_number && is_own_name) {
-        return Ok(None);
+    // --timeout is documented to count seconds.
+    if is_duration && is_number && flag != "--timeout" {
+        let advice = format!("write {value}s or {value}ms, for example");
+        return Err(refusal(&format!("{flag} {value} has no unit: {advice}")));
     }
-    let problem = format!("{flag} {value} has no unit: write {value}s or {value}ms, for example");
-    let is_renamed = argument.get_all_aliases().is_some();
-    if is_renamed { Err(refusal(&problem)) } else { Ok(Some(problem)) }
+    Ok(())
 }
 
 /// Returns the part of a word before any `=`.

@@ -56,7 +56,7 @@ pub struct ConsumeArgs {
     #[arg(long, value_name = "WHERE", allow_hyphen_values = true)]
     from: Option<Start>,
     /// Exit after this many records
-    #[arg(long = "count", alias = "max-records", value_name = "NUMBER")]
+    #[arg(long = "count", value_name = "NUMBER")]
     max_records: Option<u64>,
     /// Exit at the current end of the topic instead of waiting for new records
     #[arg(long)]

@@ -49,7 +49,7 @@ pub struct ListKeysArgs {
     #[arg(long, value_name = "KEY")]
     end: Option<String>,
     /// Stop after this many keys
-    #[arg(long = "count", alias = "max", value_name = "NUMBER")]
+    #[arg(long = "count", value_name = "NUMBER")]
     max: Option<u64>,
     /// Print a tab and the value after each key
     #[arg(long)]

@@ -38,16 +38,16 @@ pub struct PublishArgs {
     #[arg(long)]
     mandatory: bool,
     /// Delay delivery by this duration, such as 30s
-    #[arg(long = "delay", alias = "delay-ms", value_name = "DURATION")]
+    #[arg(long = "delay", value_name = "DURATION")]
     #[arg(value_parser = ms::<u64>)]
     delay_ms: Option<u64>,
     /// Delay delivery until this time: milliseconds since 1970, or a time such as
     /// 2026-01-31T12:00:00Z; overrides --delay
-    #[arg(long = "deliver-at", alias = "deliver-at-ms", value_name = "TIME")]
+    #[arg(long = "deliver-at", value_name = "TIME")]
     #[arg(value_parser = timestamp_ms)]
     deliver_at_ms: Option<i64>,
     /// Expire the message after this duration, such as 7d
-    #[arg(long = "time-to-live", alias = "time-to-live-ms", value_name = "DURATION")]
+    #[arg(long = "time-to-live", value_name = "DURATION")]
     #[arg(value_parser = ms::<u64>)]
     time_to_live_ms: Option<u64>,
     /// Message priority; higher priorities are delivered first

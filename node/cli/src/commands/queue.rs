@@ -120,7 +120,7 @@ pub struct CreateArgs {
     #[arg(long)]
     if_not_exists: bool,
     /// Validate the request without creating the queue
-    #[arg(long = "dry-run", alias = "validate-only")]
+    #[arg(long = "dry-run")]
     validate_only: bool,
 }
 
@@ -137,7 +137,7 @@ pub struct AlterArgs {
     #[arg(long, value_name = "NAME")]
     reset: Vec<String>,
     /// Validate the changes without applying them
-    #[arg(long = "dry-run", alias = "validate-only")]
+    #[arg(long = "dry-run")]
     validate_only: bool,
 }
 
@@ -147,14 +147,14 @@ pub struct ReceiveArgs {
     /// Queue name
     queue: String,
     /// Maximum number of messages
-    #[arg(long = "count", alias = "max", default_value_t = 1, value_name = "NUMBER")]
+    #[arg(long = "count", default_value_t = 1, value_name = "NUMBER")]
     max: u32,
     /// Time to wait for the first message, at most 60s
-    #[arg(long = "wait", alias = "wait-ms", value_name = "DURATION")]
+    #[arg(long = "wait", value_name = "DURATION")]
     #[arg(default_value_t = 0, value_parser = ms::<u32>)]
     wait_ms: u32,
     /// Lease duration, such as 5min (0: the queue's lease_ms)
-    #[arg(long = "lease", alias = "lease-ms", value_name = "DURATION")]
+    #[arg(long = "lease", value_name = "DURATION")]
     #[arg(default_value_t = 0, value_parser = ms::<u64>)]
     lease_ms: u64,
     /// Consumer id, for exclusive and single-active-consumer queues
@@ -200,7 +200,7 @@ pub struct ReleaseArgs {
     #[command(flatten)]
     which: SettleArgs,
     /// Delay redelivery by this duration, such as 30s
-    #[arg(long = "delay", alias = "delay-ms", value_name = "DURATION")]
+    #[arg(long = "delay", value_name = "DURATION")]
     #[arg(value_parser = ms::<u64>)]
     delay_ms: Option<u64>,
     /// Count the delivery as a failed attempt
@@ -237,7 +237,7 @@ pub struct ExtendArgs {
     #[command(flatten)]
     which: SettleArgs,
     /// New lease duration, measured from now, such as 5min
-    #[arg(long = "lease", alias = "lease-ms", value_name = "DURATION")]
+    #[arg(long = "lease", value_name = "DURATION")]
     #[arg(value_parser = ms::<u64>)]
     lease_ms: u64,
 }

@@ -24,7 +24,7 @@ pub struct RequestArgs {
     #[arg(long, value_name = "NAME=VALUE", value_parser = setting)]
     header: Vec<(String, String)>,
     /// Time to wait for the reply, at most 5min; --timeout limits only retries
-    #[arg(long = "wait", alias = "timeout-ms", value_name = "DURATION")]
+    #[arg(long = "wait", value_name = "DURATION")]
     #[arg(default_value = "30s", value_parser = ms::<u32>)]
     timeout_ms: u32,
     /// Message priority; higher priorities are delivered first

@@ -128,7 +128,7 @@ pub struct SubscribeArgs {
     #[arg(long, requires = "name")]
     reset: bool,
     /// Exit after this many records
-    #[arg(long = "count", alias = "max-records", value_name = "NUMBER")]
+    #[arg(long = "count", value_name = "NUMBER")]
     max_records: Option<u64>,
     /// Print each record's topic and this separator before its value
     #[arg(long, value_name = "TEXT")]

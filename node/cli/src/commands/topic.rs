@@ -105,7 +105,7 @@ pub struct CreateArgs {
     #[arg(long)]
     if_not_exists: bool,
     /// Validate the request without creating the topic
-    #[arg(long = "dry-run", alias = "validate-only")]
+    #[arg(long = "dry-run")]
     validate_only: bool,
 }
 
@@ -122,7 +122,7 @@ pub struct AlterArgs {
     #[arg(long, value_name = "NAME")]
     reset: Vec<String>,
     /// Validate the changes without applying them
-    #[arg(long = "dry-run", alias = "validate-only")]
+    #[arg(long = "dry-run")]
     validate_only: bool,
 }
 

@@ -65,7 +65,7 @@ fn counts_dry_runs_and_durations_have_one_spelling() {
             let place = format!("{path} --{long}");
             assert!(!synonyms.split(' ').any(|synonym| synonym == long), "{place}");
             assert!(!long.ends_with("-ms") && !long.ends_with("seconds"), "{place}");
-            assert!(argument.get_visible_aliases().unwrap_or_default().is_empty(), "{place}");
+            assert!(argument.get_all_aliases().unwrap_or_default().is_empty(), "{place}");
             let is_duration = accepts(argument, "5min") && !accepts(argument, "2026-01-31");
             let is_marked = argument.get_value_names().is_some_and(|names| names == [DURATION]);
             assert_eq!(is_duration, is_marked, "{place}");
@@ -79,33 +79,13 @@ fn counts_dry_runs_and_durations_have_one_spelling() {
 }
 
 #[test]
-fn an_old_spelling_means_the_same_as_the_new_one() {
-    for (command, old, new) in [
-        ("consume t", "--max-records 3", "--count 3"),
-        ("event read s", "--limit 3", "--count 3"),
-        ("event alter s", "--max-age-ms 2000", "--max-age 2s"),
-        ("queue receive q", "--max 3 --wait-ms 5 --lease-ms 1h", "--count 3 --wait 5ms --lease 1h"),
-        ("queue send q", "--deliver-at-ms 7", "--deliver-at 7"),
-        ("request q", "--timeout-ms=2000", "--wait=2s"),
-        ("topic create t", "--validate-only", "--dry-run"),
-        ("bench e2e", "--seconds 60", "--duration 1min"),
-        ("schema register s f --id 1", "--number 2", "--version 2"),
-    ] {
-        let meaning = |flags| format!("{:?}", parsed(&format!("{command} {flags}")).unwrap().0);
-        assert_eq!(meaning(old), meaning(new));
-    }
-}
-
-#[test]
-fn a_duration_needs_a_unit_unless_a_release_accepted_none() {
+fn a_duration_needs_a_unit() {
     assert_refused("event alter s --max-age 3600", "3600s");
-    assert_refused("queue receive q --wait=20", "no unit");
-    for (line, warnings) in [
-        ("event alter s --max-age 0", 0),
-        ("queue receive q --wait-ms 20 --timeout 5", 0),
-        ("cluster health --wait 600", 1),
-    ] {
-        assert_eq!(parsed(line).unwrap().1.warnings.len(), warnings, "{line}");
+    for line in ["queue receive q --wait=20", "cluster health --wait 600"] {
+        assert_refused(line, "no unit");
+    }
+    for line in ["event alter s --max-age 0", "queue receive q --wait 20ms --timeout 5"] {
+        assert!(parsed(line).unwrap().1.warnings.is_empty(), "{line}");
     }
 }
 
@@ -144,7 +124,7 @@ fn a_flag_without_effect_is_reported() {
         ("--tls server", "--tls has no effect on `kontiki server`"),
         ("--bootstrap a:1 version", "--bootstrap has no effect on `kontiki version`"),
         ("consume t --key-separator : --output json", "--key-separator has no effect with"),
-        ("publish e --delay-ms 1 --deliver-at-ms 2", "--delay has no effect with --deliver-at"),
+        ("publish e --delay 1ms --deliver-at 2", "--delay has no effect with --deliver-at"),
         ("group reset g --from-file f --partition 1", "--partition has no effect with"),
         ("event --store a create-store b", "--store has no effect with NAME"),
         ("queue release q r --unattempted --error e", "--error has no effect without --failed"),
@@ -206,7 +186,7 @@ fn every_command_with_a_destructive_verb_is_protected() {
         ("queue receive q --ack", true),
         ("queue redrives q", false),
         ("topic alter t --reset a", true),
-        ("topic alter t --reset a --validate-only", false),
+        ("topic alter t --reset a --dry-run", false),
     ] {
         let effect = parsed(line).unwrap().1.destructive_effect();
         assert_eq!(effect.is_some(), is_destructive, "{line}");

@@ -147,9 +147,9 @@ async fn from_accepts_counts_dates_and_durations() {
     ] {
         assert_eq!(run(&["consume", "letters", "--until-end", "--from", from]), expected, "{from}");
     }
-    assert_eq!(run(&["consume", "letters", "--from", "last:2", "--max-records", "1"]), "b\n");
+    assert_eq!(run(&["consume", "letters", "--from", "last:2", "--count", "1"]), "b\n");
     run(&["group", "reset", "readers", "--topic", "letters", "--from", "last:1"]);
-    assert_eq!(run(&["consume", "letters", "--group", "readers", "--max-records", "1"]), "c\n");
+    assert_eq!(run(&["consume", "letters", "--group", "readers", "--count", "1"]), "c\n");
 
     let mut consume = kontiki(&cluster, &["consume", "letters", "--until-end", "-o", "json"]);
     let output = consume.current_dir(cluster.directory()).output().unwrap();

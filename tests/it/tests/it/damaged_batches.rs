@@ -167,7 +167,7 @@ async fn types_seen_by_projector(cluster: &Cluster) -> Vec<(String, u64)> {
 
 /// Checks the topics, queues and the event store after their lost batches were given up.
 async fn check_remainder(cluster: &Cluster) {
-    assert!(run(cluster, "queue receive dead --max 1 --ack").contains("occupant"));
+    assert!(run(cluster, "queue receive dead --count 1 --ack").contains("occupant"));
     let consume = "consume log --partition 0 --until-end";
     assert_eq!(run(cluster, consume), "first\nthird\n");
     expect_success(&run_with(cluster, "produce log --partition 0", "fifth"));
@@ -177,7 +177,7 @@ async fn check_remainder(cluster: &Cluster) {
     assert_eq!(run(cluster, "topic list-keys keys"), "a\nc\n");
 
     assert!(!run(cluster, "queue peek jobs").contains("sent"), "no message remains");
-    assert!(run(cluster, "queue receive orders --max 1 --ack").contains("behind"));
+    assert!(run(cluster, "queue receive orders --count 1 --ack").contains("behind"));
     wait_for_text(cluster, "queue peek dead --output json", "kontiki-lost").await;
 
     let events = run(cluster, "event read order");
@@ -222,10 +222,10 @@ async fn only_reads_of_a_lost_batch_fail_until_it_is_skipped() {
     assert!(run(&cluster, "event read other").contains("Created"));
 
     // The receive that meets the lost message delivers the next one, and keeps its group's order.
-    assert!(run(&cluster, "queue receive orders --max 1 --ack").contains("beside"));
-    assert!(!run(&cluster, "queue receive orders --max 1 --ack").contains("behind"));
-    assert!(run(&cluster, "queue receive jobs --max 1 --ack").contains("first"));
-    expect_error(&cluster, "queue receive jobs --max 1", &skip_command("jobs", 1));
+    assert!(run(&cluster, "queue receive orders --count 1 --ack").contains("beside"));
+    assert!(!run(&cluster, "queue receive orders --count 1 --ack").contains("behind"));
+    assert!(run(&cluster, "queue receive jobs --count 1 --ack").contains("first"));
+    expect_error(&cluster, "queue receive jobs --count 1", &skip_command("jobs", 1));
     expect_error(&cluster, "queue peek jobs", &skip_command("jobs", 1));
 
     expect_error(&cluster, &skip_command("log", 0), "is readable");
@@ -383,7 +383,7 @@ async fn recovery_saves_all_but_the_lost_batches_and_reports_them() {
 
     let restored = launch("restored-batches", 1).await;
     run(&restored, &format!("backup restore {}", target.display()));
-    assert!(run(&restored, "queue receive jobs --max 1 --ack").contains("first"));
+    assert!(run(&restored, "queue receive jobs --count 1 --ack").contains("first"));
     check_remainder(&restored).await;
 }
 

@@ -146,7 +146,7 @@ async fn damage_single_node(name: &str) -> Cluster {
 
 fn assert_only_lost_batches_are_missing(cluster: &Cluster) {
     assert_topic_has(cluster, (0..BATCHES).filter(|number| *number != 4));
-    let jobs = run(cluster, "queue receive jobs --max 3 --ack");
+    let jobs = run(cluster, "queue receive jobs --count 3 --ack");
     assert!(["<jobs:0>", "<jobs:1>", "<jobs:3>"].iter().all(|it| jobs.contains(it)));
     let events = run(cluster, "event read order");
     assert!(["<event:2>", "$lost", "<event:4>"].iter().all(|it| events.contains(it)));
@@ -220,7 +220,7 @@ async fn if_every_replica_has_unreadable_rows_only_the_batches_without_a_copy_ar
         cluster.transfer_leadership(1, id).await;
         assert_topic_has(&cluster, (0..BATCHES).filter(|number| *number != 4));
         let (jobs, events) =
-            (run(&cluster, "queue peek jobs --max 20"), run(&cluster, "event read order"));
+            (run(&cluster, "queue peek jobs --count 20"), run(&cluster, "event read order"));
         assert_eq!((jobs.matches("<jobs:").count(), events.matches("<event:").count()), (11, 14));
     }
 }
@@ -232,7 +232,7 @@ async fn an_outdated_replica_provides_missing_batches_but_no_deleted_ones() {
     fill_topic_queue_and_store(&cluster);
     wait_for_text(&cluster, "cluster health", "healthy: all").await;
     cluster.node(3).terminate().await;
-    run(&cluster, "queue receive jobs --max 5 --ack");
+    run(&cluster, "queue receive jobs --count 5 --ack");
     run(&cluster, "topic delete-records log --partition 0 --before 3");
     for id in [1, 2] {
         stop_flushed(&mut cluster, id).await;
@@ -252,7 +252,7 @@ async fn an_outdated_replica_provides_missing_batches_but_no_deleted_ones() {
     wait_for_text(&cluster, "cluster health", "healthy: all").await;
     assert_topic_has(&cluster, 3..BATCHES);
     let (jobs, events) =
-        (run(&cluster, "queue peek jobs --max 20"), run(&cluster, "event read order"));
+        (run(&cluster, "queue peek jobs --count 20"), run(&cluster, "event read order"));
     assert_eq!((jobs.matches("<jobs:").count(), events.matches("<event:").count()), (10, BATCHES));
 }
 

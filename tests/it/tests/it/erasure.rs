@@ -47,7 +47,7 @@ async fn send_and_append(cluster: &Cluster) {
         |body: &'static str| v1::OutgoingMessage { body: body.into(), ..Default::default() };
     let (queue, messages) = ("jobs".to_owned(), vec![message(DELETED), message(KEPT)]);
     admin.send(v1::SendRequest { queue, messages, ..Default::default() }).await.unwrap();
-    run(cluster, "queue receive jobs --wait-ms 20s --ack");
+    run(cluster, "queue receive jobs --wait 20s --ack");
     run(cluster, "event create-store orders");
     run(cluster, "event append order-1 --type Created --store orders");
 }
@@ -98,6 +98,6 @@ async fn small_and_large_deleted_values_leave_the_files_of_every_node() {
         assert_eq!(http::metric(&metrics, "kontiki_raft_erasure_deadline_seconds"), Some(4.0));
     }
     wait_until_stored(&cluster, KEPT).await;
-    let receive = ["queue", "receive", "jobs", "--wait-ms", "20s"];
+    let receive = ["queue", "receive", "jobs", "--wait", "20s"];
     assert!(expect_success(&kontiki(&cluster, &receive).output().unwrap()).contains(KEPT));
 }

@@ -49,7 +49,7 @@ async fn events_are_appended_selected_and_printed() {
     let appended: Value = serde_json::from_str(&appended).unwrap();
     assert_eq!([&appended["revision"], &appended["position"]], [&json!(1), &json!(3)]);
 
-    let text = run(&cluster, "read a --limit 1");
+    let text = run(&cluster, "read a --count 1");
     assert!(text.starts_with("1 20") && text.ends_with("Z a@0 Created {}\n"), "{text}");
     let read = events(&cluster, "read a");
     let fields = ["id", "type", "data", "metadata", "tags"].map(|name| read[0][name].clone());
@@ -60,7 +60,7 @@ async fn events_are_appended_selected_and_printed() {
     let (first_ms, last_ms) = (&read[0]["time_ms"], read[1]["time_ms"].as_i64().unwrap());
     for (line, expected) in [
         ("read --all", vec![1, 2, 3]),
-        ("read --all --backward --limit 2", vec![3, 2]),
+        ("read --all --backward --count 2", vec![3, 2]),
         ("read --all --from 2", vec![2, 3]),
         ("read a --from 1", vec![3]),
         ("read --all --type Created", vec![1, 2]),
@@ -105,7 +105,7 @@ async fn streams_are_limited_deleted_and_tombstoned_in_their_own_store() {
         run(&cluster, "append a --type T --store shop");
     }
     fail(&cluster, "read a", 3, "stream \"a\" does not exist in store \"_events\"");
-    run(&cluster, "alter a --max-count 2 --max-age-ms 2h --store shop");
+    run(&cluster, "alter a --max-count 2 --max-age 2h --store shop");
     let expected = "a: exists\nlast event: revision 2, position 3\nmax count: 2\nmax age: 2h\n";
     assert_eq!(run(&cluster, "describe a --store shop"), expected);
     assert_eq!(positions(&cluster, "read a --store shop"), [2, 3]);

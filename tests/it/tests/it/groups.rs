@@ -260,7 +260,7 @@ async fn command_line_describes_and_resets_groups() {
         let described: serde_json::Value = serde_json::from_str(&text).unwrap();
         (described["lag"].as_u64(), text)
     };
-    let some = ["consume", TOPIC, "--group", GROUP, "--from", "earliest", "--max-records", "45"];
+    let some = ["consume", TOPIC, "--group", GROUP, "--from", "earliest", "--count", "45"];
     let (status, text, error) = run(&some);
     assert_eq!((status, text.lines().count()), (Some(0), 45), "{error}");
     let (total, before) = lag();

@@ -87,7 +87,7 @@ async fn incremental_backups_copy_only_changes_and_restore_like_a_full_one() {
         produce(&cluster, "first", 149 + round..150 + round).await;
         run(&cluster, &format!("topic delete-records first --partition 0 --before {}", 5 * round));
         expect_success(&run_with(&cluster, "queue send jobs", &format!("a{round}\nb{round}\n")));
-        run(&cluster, "queue receive jobs --max 1 --ack");
+        run(&cluster, "queue receive jobs --count 1 --ack");
         let created = incremental(&cluster);
         assert!(size(&created) < 2 * PART_BYTES, "round {round}: {created}");
     }

@@ -24,10 +24,10 @@ async fn dead_letters_are_summarized_filtered_and_deleted() {
     run(&cluster, &["create", "dead"]);
     run(&cluster, &["create", "jobs", "--set", "dead_letter=dead"]);
     run(&cluster, &["create", "mail", "--set", "dead_letter=dead"]);
-    run(&cluster, &["send", "mail", "late", "--time-to-live-ms", "1"]);
+    run(&cluster, &["send", "mail", "late", "--time-to-live", "1ms"]);
     for body in ["a", "b"] {
         run(&cluster, &["send", "jobs", body]);
-        let received = run_json(&cluster, &["receive", "jobs", "--wait-ms", "20s"]);
+        let received = run_json(&cluster, &["receive", "jobs", "--wait", "20s"]);
         run(&cluster, &["reject", "jobs", texts(&received, "receipt")[0], "--error-class", "bad"]);
     }
     let summary = wait::until("the dead letters", || async {
@@ -41,7 +41,7 @@ async fn dead_letters_are_summarized_filtered_and_deleted() {
     assert!(table.contains("\n2         rejected  jobs    20"), "{table}");
 
     let filter = texts(&summary["groups"], "filter")[0];
-    let text = run(&cluster, &["peek", "dead", "--filter", filter, "--max", "1"]);
+    let text = run(&cluster, &["peek", "dead", "--filter", filter, "--count", "1"]);
     let attempt = r#"Z","how":"rejected","class":"bad"}]"#;
     for part in ["Z, deliveries 0", attempt, "\n  a\n", "more: --from"] {
         assert!(text.contains(part), "no {part:?} in\n{text}");

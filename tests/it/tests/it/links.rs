@@ -100,7 +100,7 @@ async fn a_mirror_is_transformed_and_reaches_a_standby() {
     let file = directory.join("links.toml").display().to_string();
     std::fs::write(&file, text).unwrap();
     let push = Link(kontiki(&primary, &["link", "run", &file, "a"]).spawn().unwrap());
-    assert_eq!(run(&primary, "consume out --from earliest --max-records 1"), "HELLO\n");
+    assert_eq!(run(&primary, "consume out --from earliest --count 1"), "HELLO\n");
     drop(push);
 
     let mut promote = latest::PromoteMirrorRequest::default();

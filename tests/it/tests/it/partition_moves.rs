@@ -65,12 +65,12 @@ async fn move_one_partition(cluster: &Cluster) {
 }
 
 fn move_a_queue_with_a_lease(cluster: &Cluster) {
-    let leased = run_json(cluster, "queue receive jobs --lease-ms 10min --wait-ms 20s");
+    let leased = run_json(cluster, "queue receive jobs --lease 10min --wait 20s");
     assert_eq!(leased[0]["body"], "first");
     let moved = &run_json(cluster, "queue move jobs")["moves"][0];
     assert_eq!((&moved["state"], &moved["finished"]), (&json!("moved"), &json!(true)), "{moved}");
     assert_eq!(moved["to_shard"], 6, "the first empty shard");
-    let rest = run_json(cluster, "queue receive jobs --max 10 --wait-ms 20s");
+    let rest = run_json(cluster, "queue receive jobs --count 10 --wait 20s");
     assert_eq!((rest.as_array().unwrap().len(), &rest[0]["body"]), (1, &json!("second")));
     run(cluster, &format!("queue ack jobs {}", leased[0]["receipt"].as_str().unwrap()));
 }

@@ -197,11 +197,11 @@ async fn every_reader_gets_its_version_or_the_reason() {
     let (converted, reason) = (r#"{"source":"unknown"}"#, "No converter found from 0.9 to 2.0");
     for line in [
         "consume t --until-end",
-        "consume t --group g --from earliest --max-records 2",
-        "subscribe t --from earliest --max-records 2",
+        "consume t --group g --from earliest --count 2",
+        "subscribe t --from earliest --count 2",
         "topic list-keys t --values",
         "queue peek q",
-        "queue receive q --max 2",
+        "queue receive q --count 2",
         "event read s",
         "event subscribe s --count 2",
     ] {

@@ -217,14 +217,14 @@ async fn command_line_manages_and_reads_subscriptions() {
     let create = ["subscription", "create", "d", "t.>", "--policy", r#"{"color": ["red"]}"#];
     assert_eq!(run(&create).0, Some(0));
     write(&client, &["t.a", "t.b"], 0..8).await;
-    let (status, text, error) = run(&["subscribe", "--name", "d", "--max-records", "3"]);
+    let (status, text, error) = run(&["subscribe", "--name", "d", "--count", "3"]);
     assert_eq!(status, Some(0), "{error}");
     let mut numbers: Vec<&str> = text.lines().collect();
     numbers.sort_unstable();
     assert_eq!(numbers, ["0", "3", "6"]);
     let (_, text, error) = run(&["subscription", "list", "--lag", "--output", "json"]);
     assert!(text.contains(r#""subscription": "d""#), "{text}{error}");
-    let all = ["subscribe", "t.*", "--from", "earliest", "--max-records", "8", "--output", "json"];
+    let all = ["subscribe", "t.*", "--from", "earliest", "--count", "8", "--output", "json"];
     let (_, text, error) = run(&all);
     assert_eq!(text.lines().count(), 8, "{text}{error}");
     let wrong = run(&["subscribe", "t.*", "--filter", "headers.color =="]);

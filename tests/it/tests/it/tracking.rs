@@ -21,11 +21,11 @@ async fn where_prints_the_timeline_of_a_dead_letter() {
     run(&cluster, "queue create jobs --set track_ms=3600000 --set dead_letter=dead");
     let sent = run_json(&cluster, "queue send jobs a --header message-id=order-7");
     let id = sent["message_id"].as_str().unwrap();
-    let received = run(&cluster, "queue receive jobs --consumer worker --wait-ms 20s");
+    let received = run(&cluster, "queue receive jobs --consumer worker --wait 20s");
     let (_, rest) = received.split_once("receipt ").unwrap();
     let receipt = rest.split_whitespace().next().unwrap();
     run(&cluster, &format!("queue reject jobs {receipt} --error-class bad --error a\x1b[2Jb"));
-    run(&cluster, "queue receive dead --wait-ms 20s --ack");
+    run(&cluster, "queue receive dead --wait 20s --ack");
 
     let text = run(&cluster, "where order-7");
     let mut rest = text.as_str();

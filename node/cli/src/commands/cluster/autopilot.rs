@@ -12,7 +12,6 @@ use crate::commands::output::{self, line, list};
 #[derive(Debug, Clone, Copy, ValueEnum)]
 pub enum Mode {
     /// Pause: only rebuild lost replicas, and drain nodes that are being removed
-    #[value(alias = "pause")]
     Off,
     /// Also replace the replicas of nodes that stay down, and add missing replicas
     Repair,

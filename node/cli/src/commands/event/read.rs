@@ -80,7 +80,7 @@ pub(super) struct ReadArgs {
     #[arg(long, value_name = "WHERE", value_parser = start)]
     from: Option<EventStart>,
     /// Print at most this many events
-    #[arg(long = "count", alias = "limit", value_name = "NUMBER")]
+    #[arg(long = "count", value_name = "NUMBER")]
     #[arg(value_parser = clap::value_parser!(u64).range(1..))]
     limit: Option<u64>,
     /// Omit events appended after this time
@@ -114,7 +114,7 @@ pub(super) struct SubscribeArgs {
     #[arg(long, conflicts_with = "from")]
     new: bool,
     /// Exit after this many events
-    #[arg(long, alias = "limit", value_name = "NUMBER")]
+    #[arg(long, value_name = "NUMBER")]
     count: Option<u64>,
     #[command(flatten)]
     conversion: ConversionArgs,

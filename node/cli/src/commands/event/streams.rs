@@ -29,7 +29,7 @@ pub(super) struct AlterArgs {
     #[arg(long, group = "limits", value_name = "NUMBER")]
     max_count: Option<u64>,
     /// Keep events for this long, such as 7d, rounded up to seconds; 0: unlimited
-    #[arg(long = "max-age", alias = "max-age-ms", value_name = "DURATION")]
+    #[arg(long = "max-age", value_name = "DURATION")]
     #[arg(group = "limits", value_parser = ms::<u64>)]
     max_age_ms: Option<u64>,
     /// Remove the events with a lower revision

@@ -24,7 +24,7 @@ pub struct PeekArgs {
     /// Queue name
     queue: String,
     /// Maximum number of messages
-    #[arg(long = "count", alias = "max", default_value_t = 10, value_name = "NUMBER")]
+    #[arg(long = "count", default_value_t = 10, value_name = "NUMBER")]
     max: u32,
     /// Position to start at, as printed at the end of the previous page ("next" in JSON)
     #[arg(long, default_value_t = 0, value_name = "NUMBER")]

@@ -34,7 +34,7 @@ pub struct RedriveArgs {
     #[arg(long, default_value_t = 0, value_name = "NUMBER")]
     rate: u32,
     /// Maximum number of messages to move (0: all that are currently in the queue)
-    #[arg(long = "count", alias = "max", default_value_t = 0, value_name = "NUMBER")]
+    #[arg(long = "count", default_value_t = 0, value_name = "NUMBER")]
     max: u64,
     /// Count the matching messages without moving them
     #[arg(long)]

@@ -32,7 +32,7 @@ pub struct RegisterArgs {
     #[arg(long, value_parser = value_parser!(u32).range(1..))]
     id: Option<u32>,
     /// Version number to keep; requires the mode IMPORT
-    #[arg(long = "version", alias = "number", value_name = "VERSION", requires = "id")]
+    #[arg(long = "version", value_name = "VERSION", requires = "id")]
     #[arg(value_parser = value_parser!(u32).range(1..))]
     number: Option<u32>,
 }
@@ -44,7 +44,7 @@ pub struct CheckArgs {
     schema: SchemaArgs,
     /// Number of the only version to compare with [default: those that the compatibility level
     /// requires]
-    #[arg(long = "version", alias = "against", value_name = "VERSION")]
+    #[arg(long = "version", value_name = "VERSION")]
     #[arg(value_parser = value_parser!(u32).range(1..))]
     against: Option<u32>,
 }
