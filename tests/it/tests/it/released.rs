@@ -9,14 +9,17 @@ use kontiki_it::scratch::ScratchDir;
 use kontiki_it::{Cluster, LaunchConfig, process, wait};
 use serde_json::Value;
 
-use crate::command_line::kontiki;
-
 const PREVIOUS: &str = "af276c0a";
+/// The feature level of the previous release.
+const FLOOR: u32 = 11;
 /// `tests/released/open_data.py` checks the data of later releases, because that takes Kafka, AMQP
 /// and SQS clients.
 const OLDEST: &str = "e62d41a";
-/// The settings whose lines the changelog tells operators to remove.
-const DELETED_SETTINGS: [&str; 1] = ["certificate_administrators"];
+/// The settings whose lines the changelog tells operators to remove, each with words of its error.
+const DELETED_SETTINGS: [(&str, &str); 2] = [
+    ("access.certificate_administrators", "in the same restart"),
+    ("amqp.linger_ms", "no longer exists"),
+];
 /// The flags that the changelog lists as deleted.
 const DELETED_FLAGS: [&str; 1] = ["--certificate-administrators"];
 
@@ -123,10 +126,11 @@ async fn data_of_the_oldest_release_reads_unchanged() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn journal_is_unused_until_feature_level_is_raised() {
+async fn data_of_the_oldest_release_is_raised_to_the_floor_and_gets_the_journal() {
     let data = Some(release_dir(OLDEST).join("data.tar.gz"));
     let cluster =
         Cluster::launch("journal", 3, LaunchConfig { data, ..LaunchConfig::default() }).await;
+    assert_eq!(json(&cluster, &["cluster", "describe"])["feature_level"], FLOOR);
     let in_use = || {
         for _ in 0..3 {
             run(&cluster, &["queue", "send", "jobs", "small"]);
@@ -135,11 +139,9 @@ async fn journal_is_unused_until_feature_level_is_raised() {
         let journals = paths.map(|path| std::fs::read(path).expect("the journal file exists"));
         journals.filter(|bytes| bytes.iter().any(|byte| *byte != 0)).count()
     };
-    assert_eq!(in_use(), 0);
     wait::until("journals in use", || async {
-        // Raising the feature level fails until every node has reported its version, so retry.
-        let raised = kontiki(&cluster, &["cluster", "raise-feature-level"]).output();
-        if in_use() == 3 { Ok(()) } else { Err(format!("{raised:?}")) }
+        let count = in_use();
+        if count == 3 { Ok(()) } else { Err(format!("{count} of 3")) }
     })
     .await;
 }
@@ -205,10 +207,11 @@ fn check_config(lines: &[&str]) -> Result<(), String> {
 fn released_settings_are_accepted_after_the_upgrade_step() {
     let config = read_release_file(PREVIOUS, "config.toml");
     let mut lines: Vec<&str> = config.lines().collect();
-    for setting in DELETED_SETTINGS {
+    for (setting, step) in DELETED_SETTINGS {
         let error = check_config(&lines).expect_err("a deleted setting is refused");
-        assert!(error.contains(setting) && error.contains("in the same restart"), "{error}");
-        lines.retain(|line| !line.starts_with(&format!("{setting} = ")));
+        assert!(error.contains(setting) && error.contains(step), "{error}");
+        let (_, key) = setting.split_once('.').expect("a setting has a section");
+        lines.retain(|line| !line.starts_with(&format!("{key} = ")));
     }
     assert_eq!(check_config(&lines), Ok(()));
 }
