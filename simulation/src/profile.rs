@@ -272,7 +272,7 @@ pub struct SeedParams {
     pub scenario: Option<Scenario>,
     /// The scenario file that describes the cluster and its faults.
     pub file: Option<ScenarioFile>,
-    /// The first feature level, and the steps to the newest.
+    /// The first feature level, and how the nodes are upgraded.
     pub upgrade: UpgradePlan,
     /// Whether faults follow each other at fixed times, and prefer the first data shard's leader.
     pub is_scripted: bool,

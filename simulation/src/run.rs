@@ -421,9 +421,9 @@ impl Run {
         if self.awaits_restore() && kind.is_restartable() {
             self.add_restartable(name, kind, context);
         } else if kind.is_read_only() {
-            self.add(name, self.run_at_its_level(kind, context));
+            self.add(name, Box::pin(workload::run(kind, context)));
         } else {
-            self.add_on(ClientHost::Writers(id.0), name, self.run_at_its_level(kind, context));
+            self.add_on(ClientHost::Writers(id.0), name, Box::pin(workload::run(kind, context)));
         }
     }
 

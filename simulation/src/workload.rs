@@ -15,7 +15,6 @@ mod groups;
 mod growth;
 mod kafka;
 mod ledger;
-mod levels;
 mod load;
 mod mirror;
 mod moves;

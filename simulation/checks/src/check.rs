@@ -254,14 +254,8 @@ pub struct Evidence {
     /// The highest position of an event that the old cluster has reported, even after the backup.
     /// Set only in the evidence of a restored cluster whose positions jump.
     pub old_head: u64,
-    /// The time from which the feature level makes releasing the last attempt end a message.
-    pub last_release_counts_from: Ms,
     /// The time from which the feature level makes a queue keep the messages that it has failed.
     pub kept_messages_from: Ms,
-    /// The time from which the feature level makes nodes store a retried publish once.
-    pub idempotent_publish_from: Ms,
-    /// The time from which the feature level makes consumers survive a leader change.
-    pub stored_consumers_from: Ms,
     /// The time from which the feature level makes idempotency keys store their destinations.
     pub key_scopes_from: Ms,
     /// How the cluster recovered after all faults had ended.

@@ -10,7 +10,7 @@ use kontiki_client::{Client, v1};
 use kontiki_state::catalog::{Catalog, FeatureLevel, FeatureRange};
 use kontiki_state::partition::read;
 use kontiki_storage::id::ShardId;
-use tokio::sync::watch;
+use tokio::sync::Notify;
 
 use super::{Cluster, StopMode, host, lock};
 use crate::history::Ms;
@@ -28,26 +28,27 @@ struct Releases {
     started: BTreeMap<u32, FeatureLevel>,
     /// The node that the rolling upgrade has restarted last.
     restarted: Option<u32>,
+    /// The level that all nodes and data shards have reached.
+    reached: FeatureLevel,
 }
 
 /// The progress of the upgrade, shared by all clones.
 #[derive(Debug, Clone)]
 pub struct Upgrade {
     releases: Arc<Mutex<Releases>>,
-    /// The level that the operator asks for.
-    target: watch::Sender<FeatureLevel>,
-    /// The level that all nodes and data shards have reached.
-    pub reached: watch::Sender<FeatureLevel>,
+    /// Tells the operator to raise the level.
+    raise_request: Arc<Notify>,
 }
 
 impl Upgrade {
     pub(super) fn new(first: FeatureLevel) -> Self {
-        let releases = Releases { installed: first, started: BTreeMap::new(), restarted: None };
-        Self {
-            releases: Arc::new(Mutex::new(releases)),
-            target: watch::Sender::new(first),
-            reached: watch::Sender::new(first),
-        }
+        let releases = Releases {
+            installed: first,
+            started: BTreeMap::new(),
+            restarted: None,
+            reached: first,
+        };
+        Self { releases: Arc::new(Mutex::new(releases)), raise_request: Arc::default() }
     }
 
     /// Returns the levels that a starting node advertises.
@@ -63,15 +64,15 @@ impl Upgrade {
         lock(&self.releases).installed = FeatureLevel::NEWEST;
     }
 
-    /// Makes the operator ask for a level until the cluster has it.
-    pub fn request(&self, level: FeatureLevel) {
-        self.target.send_modify(|target| *target = level.max(*target));
+    /// Makes the operator ask for the newest level until the cluster has it.
+    pub fn request_raise(&self) {
+        self.raise_request.notify_one();
     }
 
     /// Returns the level that all nodes and data shards have reached.
     #[must_use]
     pub fn level(&self) -> FeatureLevel {
-        *self.reached.borrow()
+        lock(&self.releases).reached
     }
 
     fn newest_of(&self, node: u32) -> FeatureLevel {
@@ -82,17 +83,11 @@ impl Upgrade {
     /// Sends the operator's requests, like `kontiki cluster raise-feature-level`. They do not use
     /// the [`Operator`](super::Operator), so that they overlap its changes of membership.
     pub async fn raise(self, client: Client) {
-        let (mut target, mut raised) = (self.target.subscribe(), self.level());
-        while raised < FeatureLevel::NEWEST {
-            let level = *target.wait_for(|it| *it > raised).await.expect("`self` has a sender");
-            let request = v1::RaiseFeatureLevelRequest { level: level.0 };
-            match client.admin().raise_feature_level(request).await {
-                Ok(_) => raised = level,
-                Err(error) => {
-                    tracing::info!(%error, %level, "the raise failed; retrying");
-                    tokio::time::sleep(RETRY_PAUSE).await;
-                }
-            }
+        self.raise_request.notified().await;
+        let request = || v1::RaiseFeatureLevelRequest { level: FeatureLevel::NEWEST.0 };
+        while let Err(error) = client.admin().raise_feature_level(request()).await {
+            tracing::info!(%error, "the raise failed; retrying");
+            tokio::time::sleep(RETRY_PAUSE).await;
         }
     }
 }
@@ -134,21 +129,6 @@ impl Cluster {
         outdated.is_empty()
     }
 
-    /// Checks that no shard is moving, unless the feature level makes it safe to redirect a move.
-    ///
-    /// # Errors
-    /// Returns the reason why an operator must wait.
-    pub fn require_safe_move(&self) -> Result<(), String> {
-        let is_moving = |catalog: &Catalog| catalog.placements().any(|it| it.target.is_some());
-        let mut brokers = self.running_nodes().filter_map(|node| self.nodes[&node].broker());
-        if self.upgrade.level() < FeatureLevel::CONFIRMED_CANCEL
-            && brokers.any(|it| it.with_catalog(is_moving))
-        {
-            return Err("a shard is moving, and the feature level cannot redirect it".to_owned());
-        }
-        Ok(())
-    }
-
     /// Records the level that all nodes and data shards have reached, if it has risen.
     ///
     /// # Errors
@@ -169,14 +149,15 @@ impl Cluster {
             reached = shards.fold(reached, FeatureLevel::min);
         }
         if reached > self.upgrade.level() {
-            self.upgrade.reached.send_replace(reached);
+            lock(&self.upgrade.releases).reached = reached;
             self.record_event(None, "level-reached", &format!("feature level {reached}"));
         }
         Ok(())
     }
 
     /// Returns the highest level that a replica of the shard has applied.
-    fn shard_level(&self, shard: ShardId) -> FeatureLevel {
+    #[must_use]
+    pub fn shard_level(&self, shard: ShardId) -> FeatureLevel {
         let level = |node| {
             let replica = self.nodes[&node].broker()?.raft().shard(shard)?;
             let (view, space) = replica.view();

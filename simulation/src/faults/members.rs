@@ -62,7 +62,6 @@ struct RemoveNode {
 impl Fault for RemoveNode {
     fn begin(&mut self, cluster: &mut Cluster, _: usize) -> Result<String, String> {
         require_idle_operator(cluster)?;
-        cluster.require_safe_move()?;
         let members: Vec<u32> = cluster.members().collect();
         if members.len() <= NODES_MIN {
             return Err(format!("the cluster is at its minimum of {NODES_MIN} nodes"));
@@ -88,7 +87,6 @@ struct MoveShard {
 impl Fault for MoveShard {
     fn begin(&mut self, cluster: &mut Cluster, _: usize) -> Result<String, String> {
         require_idle_operator(cluster)?;
-        cluster.require_safe_move()?;
         if self.rng.random_bool(0.3) {
             cluster.operator.command(AdminCommand::Rebalance);
             return Ok("rebalance all shards".to_owned());

@@ -9,7 +9,7 @@ use super::{Fault, FaultState, ScheduledFault};
 use crate::cluster::Cluster;
 use crate::entropy::derive_seed;
 use crate::history::Ms;
-use crate::profile::{Profile, SeedParams};
+use crate::profile::SeedParams;
 use crate::report::PlannedFault;
 
 /// The time in which a scenario's fault is usually active. Its work phase is only an upper limit.
@@ -18,34 +18,17 @@ const SCENARIO_MS: Ms = 14_000;
 /// Plans the steps of a work phase that begins at `from`, and numbers them from `first_number`.
 pub(super) fn plan(params: &SeedParams, from: Ms, first_number: usize) -> Vec<ScheduledFault> {
     let mut rng = SmallRng::seed_from_u64(derive_seed(params.seed, "upgrade times"));
-    let span_ms = if params.scenario.is_some() {
-        SCENARIO_MS
-    } else if params.profile == Profile::Overload {
-        // Writes expire only from level 10 on, so the load must outlast the upgrade.
-        params.work_ms / 2
-    } else {
-        params.work_ms
-    };
+    let span_ms = if params.scenario.is_some() { SCENARIO_MS } else { params.work_ms };
     let mut draw = |percent| from + span_ms * rng.random_range(percent) / 100;
-    let upgrade = &params.upgrade;
+    let upgrade = params.upgrade;
     let mut steps: Vec<(Ms, &str, String, Box<dyn Fault>)> = Vec::new();
     if upgrade.is_rolling {
         let detail =
             format!("the nodes restart in turn, from a release with level {}", upgrade.first);
         steps.push((draw(0..10), "rolling-upgrade", detail, Box::<RollingUpgrade>::default()));
     }
-    let mut times: Vec<Ms> = upgrade.raises.iter().map(|_| draw(15..70)).collect();
-    times.sort_unstable();
-    let mut before = upgrade.first;
-    for (at, &level) in times.into_iter().zip(&upgrade.raises) {
-        let detail = format!("from feature level {before} to {level}");
-        steps.push((
-            at,
-            "raise-level",
-            detail.clone(),
-            Box::new(Raise { level, detail, is_done: false }),
-        ));
-        before = level;
+    if upgrade.has_raise() {
+        steps.push((draw(15..70), "raise-level", raise_detail(), Box::<Raise>::default()));
     }
     let schedule =
         |(number, (at, name, detail, fault)): (usize, (Ms, &str, String, _))| ScheduledFault {
@@ -83,21 +66,24 @@ impl Fault for RollingUpgrade {
     }
 }
 
-/// Lasts from the operator's first request until all nodes and shards have the level.
+fn raise_detail() -> String {
+    format!("from feature level {} to {}", FeatureLevel::FLOOR, FeatureLevel::NEWEST)
+}
+
+/// Lasts from the operator's first request until all nodes and shards have the newest level.
+#[derive(Default)]
 struct Raise {
-    level: FeatureLevel,
-    detail: String,
     is_done: bool,
 }
 
 impl Fault for Raise {
     fn begin(&mut self, cluster: &mut Cluster, _: usize) -> Result<String, String> {
-        cluster.upgrade.request(self.level);
-        Ok(self.detail.clone())
+        cluster.upgrade.request_raise();
+        Ok(raise_detail())
     }
 
     fn tick(&mut self, cluster: &mut Cluster, _: usize) {
-        self.is_done = cluster.upgrade.level() >= self.level;
+        self.is_done = cluster.upgrade.level() == FeatureLevel::NEWEST;
     }
 
     fn is_done(&self) -> bool {

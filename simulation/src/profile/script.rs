@@ -6,7 +6,6 @@ mod files;
 mod queues;
 mod raft;
 mod services;
-mod upgrade;
 
 use std::time::Duration;
 
@@ -28,9 +27,7 @@ pub struct Script {
 impl Script {
     /// Returns all scripts.
     pub fn all() -> impl Iterator<Item = &'static Self> {
-        [files::SCRIPTS, raft::SCRIPTS, queues::SCRIPTS, services::SCRIPTS, upgrade::SCRIPTS]
-            .into_iter()
-            .flatten()
+        [files::SCRIPTS, raft::SCRIPTS, queues::SCRIPTS, services::SCRIPTS].into_iter().flatten()
     }
 
     /// Returns the script that exposes a mutant.
@@ -104,8 +101,7 @@ mod tests {
             let (name, params) = (script.name, script.params(1));
             assert_eq!(Script::all().filter(|it| it.name == name).count(), 1, "{name}");
             assert_eq!(params.raft.validate(), Ok(()), "{name}");
-            let mut plan = Nemesis::new(&params, 0, &[]).plan();
-            plan.truncate(plan.len() - params.upgrade.raises.len());
+            let plan = Nemesis::new(&params, 0, &[]).plan();
             assert_eq!(plan.is_empty(), params.kinds.is_empty(), "{name}");
             assert!(plan.windows(2).all(|pair| pair[0].until < pair[1].at), "{name}");
         }

@@ -81,7 +81,7 @@ impl Run {
         for kill in self.restartable.iter().filter_map(|client| client.kill.as_ref()) {
             kill.abort();
         }
-        // The new cluster may be at any level of the upgrade.
+        // The new cluster may be at either level of the upgrade.
         self.evidence.positions_jump =
             self.cluster.params.upgrade.first >= FeatureLevel::POSITION_JUMPS;
         let now = self.cluster.now();

@@ -4,12 +4,11 @@ use kontiki_state::catalog::FeatureLevel;
 use rand::SeedableRng as _;
 use rand::rngs::SmallRng;
 
-use super::{BOOTSTRAP_MS, CLIENTS_MS, ClientFuture, POLL_MS, Run, violation_of};
+use super::{BOOTSTRAP_MS, CLIENTS_MS, POLL_MS, Run, violation_of};
 use crate::check::Violation;
 use crate::cluster::{ClientHost, LAG_MAX};
 use crate::entropy::derive_seed;
 use crate::history::Ms;
-use crate::workload::{self, Context, Workload};
 
 /// The number under which the restarts after the faults count against the fault budget.
 const LATE_RESTARTS: usize = usize::MAX;
@@ -19,7 +18,7 @@ impl Run {
     /// with the new release.
     pub(super) fn prepare_upgrade(&mut self) -> Result<(), Violation> {
         let (params, upgrade) = (self.cluster.params.clone(), self.cluster.upgrade.clone());
-        if params.upgrade.raises.is_empty() {
+        if !params.upgrade.has_raise() {
             return Ok(());
         }
         let first = format!("feature level {}", params.upgrade.first);
@@ -41,19 +40,10 @@ impl Run {
         })
     }
 
-    /// Returns a client's work, which begins once the cluster has the level that it needs.
-    pub(super) fn run_at_its_level(&self, kind: Workload, context: Context) -> ClientFuture {
-        let mut level = self.cluster.upgrade.reached.subscribe();
-        Box::pin(async move {
-            level.wait_for(|it| *it >= kind.level()).await.expect("the cluster has a sender");
-            Box::pin(workload::run(kind, context)).await
-        })
-    }
-
     /// Performs the steps that the faults have delayed, or that `--drop` has removed.
     pub(super) fn complete_upgrade(&mut self) -> Result<(), Violation> {
         self.cluster.upgrade.install();
-        self.cluster.upgrade.request(FeatureLevel::NEWEST);
+        self.cluster.upgrade.request_raise();
         self.poll_upgrade(CLIENTS_MS, |Run { cluster, .. }| {
             if cluster.health_problems(LAG_MAX).is_empty() {
                 // Under load, a rebuilt replica may never be without lag.
@@ -88,15 +78,6 @@ impl Run {
     /// Tracks the level, and tells the checks from when its guarantees hold.
     pub(super) fn observe_level(&mut self) -> Result<(), Violation> {
         let (level, now) = (self.cluster.upgrade.level(), self.cluster.now());
-        if level < FeatureLevel::QUEUE_SETTINGS {
-            self.evidence.last_release_counts_from = now;
-        }
-        if level < FeatureLevel::IDEMPOTENT_PUBLISH {
-            self.evidence.idempotent_publish_from = now;
-        }
-        if level < FeatureLevel::STORED_CONSUMERS {
-            self.evidence.stored_consumers_from = now;
-        }
         if level < FeatureLevel::KEY_SCOPES {
             self.evidence.key_scopes_from = now;
         }

@@ -98,7 +98,7 @@ pub(super) fn seed_params(config: &RunConfig) -> anyhow::Result<SeedParams> {
     let profile = Profile::ALL.into_iter().find(|profile| profile.name() == name);
     let profile = profile.with_context(|| format!("unknown profile {name}"))?;
     let derive = if config.unmixed { SeedParams::unmixed } else { SeedParams::new };
-    Ok(derive(config.seed, profile, config.nodes, config.duration_ms).with_drawn_upgrade(profile))
+    Ok(derive(config.seed, profile, config.nodes, config.duration_ms).with_drawn_upgrade())
 }
 
 /// Runs the seed that `args` specifies in this process.

@@ -20,7 +20,7 @@ pub struct RecordArgs {
     /// The inputs of the run.
     #[command(flatten)]
     pub config: RunConfig,
-    /// The feature level at which the cluster is created, then those to which it is raised.
+    /// The feature level at which the cluster is created, then the one to which it is raised.
     #[arg(long, value_delimiter = ',', required = true)]
     pub levels: Vec<u32>,
     /// The file to write.
@@ -32,8 +32,8 @@ pub struct RecordArgs {
 /// # Errors
 /// Fails if the run cannot be started or fails, or if the file cannot be written.
 pub fn run(args: &RecordArgs) -> anyhow::Result<Verdict> {
-    let levels = args.levels.iter().copied().map(FeatureLevel).collect();
-    let params = seed_params(&args.config)?.with_levels(levels)?;
+    let levels: Vec<_> = args.levels.iter().copied().map(FeatureLevel).collect();
+    let params = seed_params(&args.config)?.with_levels(&levels)?;
     let drop = args.config.drop.to_vec();
     let logs = record(&Spec { profile: args.config.name(), params, drop, mutant: None });
     let logs = logs.map_err(|it| anyhow!("the run failed: {}: {}", it.check, it.text))?;

@@ -37,15 +37,6 @@ fn calls(evidence: &Evidence) -> impl Iterator<Item = (&Op, AmqpCall)> {
     })
 }
 
-/// Returns the messages that were published at a feature level at which a node's retry can store a
-/// second copy.
-fn repeatable(evidence: &Evidence) -> BTreeSet<RecordName> {
-    let early = calls(evidence).filter(|(op, _)| op.invoked < evidence.idempotent_publish_from);
-    early
-        .filter_map(|(_, call)| if let AmqpCall::Publish(it) = call { Some(it) } else { None })
-        .collect()
-}
-
 fn message_label(message: RecordName) -> String {
     format!("c{}#{}", message.client, message.number)
 }
@@ -76,7 +67,6 @@ fn check_until_acked(evidence: &Evidence) -> Result<(), Violation> {
 /// Checks that at most one delivery of each message lacks the `redelivered` flag. The order is not
 /// checked, because deliveries on different connections can overtake each other.
 fn check_redelivered_flag(evidence: &Evidence) -> Result<(), Violation> {
-    let repeatable = repeatable(evidence);
     let (mut published, mut unflagged) = (BTreeSet::new(), BTreeMap::new());
     for (op, call) in calls(evidence) {
         if let AmqpCall::Publish(message) = call {
@@ -87,10 +77,7 @@ fn check_redelivered_flag(evidence: &Evidence) -> Result<(), Violation> {
             let text = "a message was delivered that was never published".to_owned();
             return Err(violation(REDELIVERED_SAYS_SO.name, text, &[op.id]));
         };
-        if !redelivered
-            && !repeatable.contains(&message)
-            && let Some(first) = unflagged.insert(message, op.id)
-        {
+        if !redelivered && let Some(first) = unflagged.insert(message, op.id) {
             let text = format!(
                 "{} was delivered twice without the redelivered flag",
                 message_label(message)
@@ -104,15 +91,11 @@ fn check_redelivered_flag(evidence: &Evidence) -> Result<(), Violation> {
 fn check_once_in_order(evidence: &Evidence) -> Result<(), Violation> {
     // The latest stored message of each channel, by the channel's client and first message.
     let mut channels = BTreeMap::new();
-    let (repeatable, mut stored) = (repeatable(evidence), BTreeSet::new());
     for (op, call) in calls(evidence) {
         if let AmqpCall::Open(first) = call {
             channels.insert((first.client, first.number), None);
         }
         let AmqpCall::Peek(message @ RecordName { client, number }) = call else { continue };
-        if !stored.insert(message) && repeatable.contains(&message) {
-            continue;
-        }
         let channel = channels.range_mut((client, 0)..=(client, number)).next_back();
         let problem = match channel.map(|(_, latest)| latest.replace(number)) {
             None => "was never published".to_owned(),
@@ -154,19 +137,6 @@ mod tests {
         };
         assert!(passes([1, 5, 3]));
         assert_eq!([[1, 5, 1], [2, 1, 5], [0, 1, 2]].map(passes), [false; 3]);
-    }
-
-    #[test]
-    fn only_a_message_from_before_the_upgrade_may_be_stored_twice() {
-        let mut calls = vec![AmqpCall::Open(name(0)), AmqpCall::Publish(name(0))];
-        calls.extend([delivery(false), delivery(false)]);
-        calls.extend([0, 1, 0].map(|number| AmqpCall::Peek(name(number))));
-        let mut evidence = evidence_of(&calls);
-        for (after_ms, passes) in [(0, false), (1, true)] {
-            evidence.idempotent_publish_from = evidence.history.ops[1].invoked + after_ms;
-            assert_eq!(check_once_in_order(&evidence).is_ok(), passes);
-            assert_eq!(check_redelivered_flag(&evidence).is_ok(), passes);
-        }
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! A queue with a single active consumer delivers to one consumer at a time.
 
 use super::queues::{received, settlements, violation};
-use super::{Check, Evidence, ReplicaEvent, Violation};
+use super::{Check, Evidence, Violation};
 use crate::history::{Action, ClientId, Ms, OpId, OpResponse};
 use crate::names::SINGLE;
 
@@ -19,7 +19,6 @@ struct Lease<'e> {
     client: ClientId,
     id: &'e str,
     op: OpId,
-    requested: Ms,
     /// When the client got the message, by its own clock. `settled` is when it settled it.
     returned: Ms,
     settled: Ms,
@@ -45,7 +44,6 @@ fn leases(evidence: &Evidence) -> Vec<Lease<'_>> {
                 client: recv.op.client,
                 id: key.1,
                 op: recv.op.id,
-                requested: recv.op.invoked,
                 returned,
                 settled: ends.map(|(op, _)| op.invoked).min().unwrap_or(Ms::MAX),
                 granted_ms: recv.delivery.granted_ms,
@@ -57,23 +55,11 @@ fn leases(evidence: &Evidence) -> Vec<Lease<'_>> {
     leases
 }
 
-/// Whether a leader changed between two leases, at a feature level at which only its memory has the
-/// active consumer.
-fn is_forgotten(evidence: &Evidence, earlier: &Lease<'_>, next: &Lease<'_>) -> bool {
-    let mut elections =
-        evidence.probes.iter().filter(|it| matches!(it.deed, ReplicaEvent::Leads { .. }));
-    earlier.requested < evidence.stored_consumers_from
-        && elections.any(|it| it.shard > 0 && (earlier.requested..=next.returned).contains(&it.at))
-}
-
 fn run(evidence: &Evidence) -> Result<(), Violation> {
     let leases = leases(evidence);
     for (index, next) in leases.iter().enumerate() {
         for earlier in leases[..index].iter().filter(|earlier| earlier.client != next.client) {
-            if next.granted_ms < earlier.until_ms
-                && next.returned < earlier.settled
-                && !is_forgotten(evidence, earlier, next)
-            {
+            if next.granted_ms < earlier.until_ms && next.returned < earlier.settled {
                 let text = format!(
                     "c{} had leased {} of {SINGLE} until {} by the shard's clock, but c{} received \
                      {} at {}",
@@ -93,8 +79,8 @@ fn run(evidence: &Evidence) -> Result<(), Violation> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::Probe;
     use super::super::queues::tests::Sample;
+    use super::super::{Probe, ReplicaEvent};
     use super::*;
 
     fn two_leases() -> Sample {
@@ -118,11 +104,6 @@ mod tests {
             Probe { at: 12, node: 1, shard: 1, replica: 1, deed: ReplicaEvent::Leads { term: 2 } };
         sample.0.probes.push(probe);
         assert!(run(&sample.0).is_err(), "a leader change excuses nothing");
-        let requested = sample.0.history.ops[0].invoked;
-        (sample.0.probes[0].at, sample.0.stored_consumers_from) = (requested, requested + 1);
-        assert_eq!(run(&sample.0), Ok(()), "except before the upgrade");
-        sample.0.probes.clear();
-        assert!(run(&sample.0).is_err(), "where the check otherwise applies");
     }
 
     #[test]

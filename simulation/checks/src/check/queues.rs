@@ -352,15 +352,7 @@ fn check_not_early(evidence: &Evidence) -> Result<(), Violation> {
                 BULKY => BULKY_ATTEMPTS_MAX + interrupted_max(&lost, &deliveries, recv),
                 _ => u32::MAX,
             };
-            // The earlier level left such a message to the next receive, which no longer checks it.
-            let was_released_early = || {
-                let allowed = deliveries.iter().filter(|it| it.delivery.number <= attempts_max);
-                let last = allowed.map(|it| it.op.invoked).max();
-                last.is_some_and(|at| at < evidence.last_release_counts_from)
-            };
-            if delivery.number > attempts_max
-                && (delivery.number > attempts_max + 1 || !was_released_early())
-            {
+            if delivery.number > attempts_max {
                 let text = format!("{id} of {queue} was delivered too often: {delivery:?}");
                 return Err(violation(NEVER_EARLY.name, text, &[recv.op.id]));
             }

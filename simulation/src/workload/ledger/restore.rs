@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use kontiki_client::{Admin, Error, v1};
 use kontiki_proto::latest::SwitchStep;
-use kontiki_state::catalog::FeatureLevel;
 use rand::Rng as _;
 
 use super::{Context, Lease, Ledger, RETRY_PAUSE, Settlement, grace, retry, standby};
@@ -93,10 +92,6 @@ async fn use_new_cluster(ledger: &Ledger) -> Result<Vec<v1::ProducerSequence>, S
     let admin = ledger.context.client.admin();
     // This waits for the bootstrap.
     retry("list", async || admin.list_topics(v1::ListTopicsRequest::default()).await).await?;
-    let describe = async || admin.describe_cluster(v1::DescribeClusterRequest {}).await;
-    if retry("describe", describe).await?.feature_level < FeatureLevel::RESTORE_AFTER_USE.0 {
-        return Ok(Vec::new());
-    }
     Ok(init_producers(ledger).await)
 }
 

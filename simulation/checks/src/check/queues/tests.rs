@@ -194,12 +194,6 @@ fn delays_and_attempt_limits_are_enforced() {
     assert_eq!(check_not_early(&sample.0), Ok(()));
     sample.receive(FRAGILE, &[(1, "2-0", ATTEMPTS_MAX + 1, 0)]);
     assert!(text(check_not_early(&sample.0)).contains("too often"));
-    sample.0.last_release_counts_from = sample.0.history.ops[1].invoked;
-    assert!(check_not_early(&sample.0).is_err(), "the last attempt followed the upgrade");
-    sample.0.last_release_counts_from += 1;
-    assert_eq!(check_not_early(&sample.0), Ok(()));
-    sample.receive(FRAGILE, &[(1, "2-0", ATTEMPTS_MAX + 2, 0)]);
-    assert!(check_not_early(&sample.0).is_err(), "an upgrade adds only one attempt");
     let mut sample = Sample::new();
     let call =
         Call::Send { queue: JOBS.to_owned(), message: name(0), group: None, delay_ms: Some(50) };
