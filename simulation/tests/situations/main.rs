@@ -5,6 +5,7 @@
 
 mod cut_links;
 mod expiry;
+mod gate;
 mod lost_quorum;
 mod setup;
 mod withdrawn_credit;

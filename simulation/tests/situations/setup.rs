@@ -33,6 +33,19 @@ impl Situation {
     }
 
     pub fn start_with(nodes: u32, configure: impl FnOnce(&mut SeedParams)) -> Self {
+        let mut started = Self::new(nodes, configure);
+        started.wait_healthy();
+        started.run(async {
+            let topic = TOPIC.to_owned();
+            let request = v1::CreateTopicRequest { topic, partitions: 1, ..Default::default() };
+            client().admin().create_topic(request).await.unwrap();
+        });
+        started.transfer_leaderships(1);
+        started
+    }
+
+    /// Starts the nodes, and does not wait for them.
+    pub fn new(nodes: u32, configure: impl FnOnce(&mut SeedParams)) -> Self {
         entropy::arm(SEED);
         let raft = kontiki_raft::Options {
             // A stopped follower soon needs a copy, and only that reads the leader's batches.
@@ -59,15 +72,7 @@ impl Situation {
             ..SeedParams::unmixed(SEED, Profile::Calm, Some(nodes), None)
         };
         configure(&mut params);
-        let mut started = Self { cluster: Cluster::new(params, Trace::default()) };
-        started.wait_healthy();
-        started.run(async {
-            let topic = TOPIC.to_owned();
-            let request = v1::CreateTopicRequest { topic, partitions: 1, ..Default::default() };
-            client().admin().create_topic(request).await.unwrap();
-        });
-        started.transfer_leaderships(1);
-        started
+        Self { cluster: Cluster::new(params, Trace::default()) }
     }
 
     /// Advances the simulation until a condition holds.
