@@ -68,7 +68,7 @@ pub trait QueueOperations: Send + Sync + 'static {
     }
     /// Finds the leases that have ended. See [`Session::ended_leases`].
     fn ended_leases(&self, queue: &str, receipts: Vec<String>) -> LeaseCheckFuture;
-    /// Tells the queue that a consumer is still alive. See [`Session::consumer_heartbeat`].
+    /// Tells the queue that a consumer is still alive. See [`Session::attach`].
     fn heartbeat(&self, consumer: &Arc<Attachment>) -> NotifyFuture;
     /// Returns how often a consumer must send heartbeats while it has no receive request in flight.
     fn heartbeat_interval(&self, queue: &str) -> Duration;
@@ -103,7 +103,7 @@ impl QueueOperations for Session {
 
     fn heartbeat(&self, consumer: &Arc<Attachment>) -> NotifyFuture {
         let (session, consumer) = (self.clone(), Arc::clone(consumer));
-        Box::pin(async move { session.consumer_heartbeat(&consumer).await })
+        Box::pin(async move { session.attach(&consumer).await })
     }
 
     fn heartbeat_interval(&self, queue: &str) -> Duration {

@@ -29,8 +29,7 @@ impl Session {
     #[boxed]
     pub async fn summarize_queue(&self, scan: QueueScan) -> Result<SummaryPage, Error> {
         let call = self.caller.start(Verb::SummarizeQueue, &scan.queue)?;
-        let (node, queues) = (&self.services.node, &self.services.queues);
-        let step = inspection::summarize(node, queues, &scan, self.readable_subjects());
+        let step = inspection::summarize(&self.services.queues, &scan, self.readable_subjects());
         let mut page = call.finish(step.await)?;
         for group in &mut page.groups {
             if self.caller.redact_name(Kind::Queue, &mut group.origin) {

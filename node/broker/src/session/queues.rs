@@ -356,15 +356,6 @@ impl Session {
         self.services.queues.lease_time(consumer)
     }
 
-    /// Records a consumer's heartbeat. Heartbeats are not counted in the request metrics.
-    ///
-    /// # Errors
-    /// The queue does not exist, or its leader does not respond in time.
-    pub async fn consumer_heartbeat(&self, consumer: &Arc<Attachment>) -> Result<(), Error> {
-        self.caller.authorize_verb(Verb::Receive, &consumer.queue)?;
-        self.services.queues.heartbeat(consumer).await
-    }
-
     /// Attaches a connected consumer, unless it is known to be attached.
     ///
     /// # Errors

@@ -236,7 +236,7 @@ async fn the_heartbeat_interval_is_shorter_than_the_consumer_timeout() {
     let consumer = Attachment::new("q", "c", 0, false);
     let until = Instant::now() + Duration::from_secs(3);
     while Instant::now() < until {
-        node.session.consumer_heartbeat(&consumer).await.expect("heartbeat succeeds");
+        node.session.attach(&consumer).await.expect("heartbeat succeeds");
         sleep(node.session.heartbeat_interval("q")).await;
     }
     assert!(node.broker.services.queues.queue("q").is_ok(), "heartbeats keep the queue");

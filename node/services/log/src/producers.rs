@@ -34,7 +34,7 @@ impl Log {
         if !self.is_allocated_producer_id(id) {
             // The id may come from a range that was allocated so recently that this node's catalog
             // lacks it.
-            self.node.sync_catalog_local().await;
+            self.node.catalog_barrier(self.node.default_deadline()).await?;
             if !self.is_allocated_producer_id(id) {
                 return Err(Error::invalid("producer_id", id, "an id that InitProducer returned"));
             }

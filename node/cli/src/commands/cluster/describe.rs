@@ -113,9 +113,9 @@ fn shard_health(shard: &v1::ShardDescription) -> String {
     for replica in &health.replicas {
         let node = replica.node_id;
         match replica.state() {
-            v1::ReplicaState::Behind if replica.halted => {
-                problems.push(format!("node {node} behind (halted)"))
-            }
+            // Release 0.3.0 reports a halted replica as behind, and sets only the flag.
+            _ if replica.halted => problems.push(format!("node {node} halted")),
+            v1::ReplicaState::Halted => problems.push(format!("node {node} halted")),
             v1::ReplicaState::CaughtUp | v1::ReplicaState::Unspecified => {}
             v1::ReplicaState::Behind => problems.push(format!("node {node} behind")),
             v1::ReplicaState::Unreachable => problems.push(format!("node {node} unreachable")),
@@ -242,7 +242,7 @@ mod tests {
         health.has_quorum = false;
         health.replicas[0].set_state(v1::ReplicaState::Behind);
         health.replicas[0].halted = true;
-        assert!(shard_health(&shard).starts_with("NO QUORUM, node 1 behind (halted), node 2"));
+        assert!(shard_health(&shard).starts_with("NO QUORUM, node 1 halted, node 2"));
         let healthy = v1::ShardHealth { has_quorum: true, ..Default::default() };
         let shard = v1::ShardDescription { leader: 1, health: Some(healthy), ..Default::default() };
         assert_eq!(shard_health(&shard), "ok");

@@ -114,7 +114,7 @@ async fn commit_offsets(
         let (group, offsets, forget) = (group.to_owned(), chunk.to_vec(), Vec::new());
         let request = v1::ResetOffsetsRequest { group, offsets, forget };
         let failures = match admin.reset_offsets(request).await {
-            // The API reports a group with members as NOT_FOUND, although the group exists.
+            // Release 0.3.0 reports a group with members as NOT_FOUND.
             Err(error) if error.code == codes::GROUP_UNKNOWN_MEMBER => {
                 return Err(CommandError::conflict(error.message));
             }

@@ -15,7 +15,7 @@ function send(queue, count, body) {
 }
 
 function reject(queue, count, error) {
-  const messages = cluster.json(['queue', 'receive', queue, `--max=${count}`]);
+  const messages = cluster.json(['queue', 'receive', queue, `--count=${count}`]);
   assert.equal(messages.length, count);
   cluster.cli(['queue', 'reject', `--error=${error}`, queue, ...messages.map((it) => it.receipt)]);
 }

@@ -41,7 +41,7 @@ test('a backlog that is gone is found by its peak', async (t) => {
   }
   cluster.cli(['topic', 'create', 'orders', '--partitions=1']);
   cluster.cli(['produce', 'orders'], lines(10));
-  cluster.cli(['consume', 'orders', `--group=${MARKUP}`, '--from=earliest', '--max-records=10']);
+  cluster.cli(['consume', 'orders', `--group=${MARKUP}`, '--from=earliest', '--count=10']);
   cluster.cli(['produce', 'orders'], lines(500));
   await recorded('available', 150);
   await recorded('group_lag', 500);

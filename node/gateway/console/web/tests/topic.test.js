@@ -40,7 +40,7 @@ const cluster = useCluster({ nodes: 1 }, () => {
     Array.from({ length: 300 }, (_, id) => order(id)),
   );
   cluster.cli(['subscription', 'create', 'audit', 'orders', '--from=earliest']);
-  cluster.cli(['consume', 'orders', '--group=billing', '--from=earliest', '--max-records=100']);
+  cluster.cli(['consume', 'orders', '--group=billing', '--from=earliest', '--count=100']);
 });
 
 const table = (page, name) => page.getByRole('region', { name, exact: true });

@@ -71,7 +71,7 @@ impl<'a> Scanner<'a> {
         let compile = || {
             let language = request.filter_kind.unwrap_or(Language::Cel);
             let filter = FilterText { language, text: request.filter.clone() };
-            ScanFilter::of_queue(&queues.node, &request.queue, &filter, subjects)
+            ScanFilter::new(&queues.node, &request.queue, Some(&filter), None, subjects)
         };
         let filter = (!request.filter.is_empty()).then(compile).transpose()?;
         Ok(Self { queues, request, filter, turn: YieldBudget::default(), steps: 0, bytes: 0 })

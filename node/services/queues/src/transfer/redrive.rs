@@ -278,7 +278,9 @@ fn spec(node: &Node, redrive: Redrive, user: RedriveUser) -> Result<RedriveSpec,
         FilterText { language: kind, text: filter }
     });
     let decodes = match &filter {
-        Some(filter) => ScanFilter::of_queue(node, &queue, filter, NameFilter::all())?.decodes(),
+        Some(filter) => {
+            ScanFilter::new(node, &queue, Some(filter), None, NameFilter::all())?.decodes()
+        }
         None => false,
     };
     let invalid =
