@@ -63,6 +63,11 @@ class Objects(dict[str, Object]):
         container: Object = self.pod["spec"]["containers"][0]
         return container
 
+    @property
+    def settings(self) -> str:
+        """The nodes' configuration file."""
+        return str(self.pod["metadata"]["annotations"]["kontiki/config"])
+
     def pods(self) -> list[Object]:
         """Everything that becomes a pod."""
         owners = [each for each in self.values() if each["kind"] in ["StatefulSet", "Job"]]

@@ -320,7 +320,7 @@ def test_kurrentdb_is_advertised_only_where_exposed(protocols: list[str]) -> Non
     objects = render({"external": external})
     variables = {each["name"]: each.get("value") for each in objects.node["env"]}
     advertised = variables.get("KONTIKI_LISTEN__OUTSIDE_KURRENTDB__ADVERTISE")
-    settings = objects["ConfigMap/kontiki"]["data"]["kontiki.toml"]
+    settings = objects.settings
     ports = objects["Service/kontiki-0"]["spec"]["ports"]
     targets = {each["port"]: each["targetPort"] for each in ports}
     if "kurrentdb" not in protocols:
@@ -343,7 +343,7 @@ def test_the_exposed_registry_has_a_listener_of_its_own() -> None:
     ports = objects["Service/kontiki-0"]["spec"]["ports"]
     [target] = [each["targetPort"] for each in ports if each["port"] == 8081]
     named = {each["name"]: each["containerPort"] for each in objects.node["ports"]}
-    settings = objects["ConfigMap/kontiki"]["data"]["kontiki.toml"]
+    settings = objects.settings
     assert f'listen.outside_registry.address = "0.0.0.0:{named[target]}"' in settings
     assert 'listen.outside_registry.protocol = "registry"' in settings
     _, _, outside = objects["NetworkPolicy/kontiki"]["spec"]["ingress"]

@@ -19,7 +19,7 @@ def test_the_documented_values_mount_the_files_and_reach_the_provider(
     [mount] = [it for it in objects.node["volumeMounts"] if it["name"] == "login"]
     volume = {"name": "login", "secret": {"secretName": "kontiki-login"}}
     assert volume in objects.pod["spec"]["volumes"]
-    settings = objects["ConfigMap/kontiki"]["data"]["kontiki.toml"]
+    settings = objects.settings
     for name, value in values["settings"].items():
         assert f"{name.rpartition('.')[2]} = {json.dumps(value)}" in settings
         assert not name.endswith("_file") or value.startswith(mount["mountPath"])

@@ -10,7 +10,6 @@ LINK = {"enabled": True, "file": FILE}
 def test_the_pod_has_its_file_and_secrets_and_is_scraped() -> None:
     link = LINK | {"secretName": "secrets", "envSecretName": "s3", "replicas": 2}
     objects = render({"link": link, "monitoring": {"enabled": True}})
-    assert objects["ConfigMap/kontiki-link"]["data"] == {"links.toml": FILE}
     spec = objects["Deployment/kontiki-link"]["spec"]
     pod = spec["template"]["spec"]
     [container] = pod["containers"]

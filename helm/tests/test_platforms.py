@@ -60,7 +60,7 @@ def containers(pod: Object) -> list[Object]:
 
 
 def settings(objects: Objects) -> Object:
-    return tomllib.loads(objects["ConfigMap/kontiki"]["data"]["kontiki.toml"])
+    return tomllib.loads(objects.settings)
 
 
 def effective(objects: Objects, folder: Path) -> Object:
@@ -311,7 +311,7 @@ def test_nodes_and_backups_get_their_key_files(own: str, used: str) -> None:
         assert volumes["encryption"]["secret"]["defaultMode"] == 0o440
         mount = {"name": "encryption", "mountPath": path, "readOnly": True}
         assert mount in containers(pod)[0]["volumeMounts"]
-    settings = objects["ConfigMap/kontiki"]["data"]["kontiki.toml"]
+    settings = objects.settings
     assert f'storage.key_file = "{path}/keys"' in settings
     flags = f"--incremental --full-every 7d --key-file {path}/keys".split()
     assert containers(job)[0]["args"][-5:] == flags
@@ -339,21 +339,8 @@ def test_wrong_backup_values_are_named(backup: Object, named: str) -> None:
         render({"backup": backup})
 
 
-def test_values_that_an_older_release_lacks_are_optional(tmp_path: Path) -> None:
-    """With --reuse-values, the old defaults replace those of the new chart."""
-    chart = shutil.copytree(CHART, tmp_path / "kontiki")
-    values = yaml.safe_load((chart / "values.yaml").read_text())
-    for name in "nameOverride openshift ipFamilies ipFamilyPolicy backup jobs".split():
-        del values[name]
-    del values["encryption"]
-    (chart / "values.yaml").write_text(yaml.safe_dump(values))
-    assert render({}, chart).pods() == render().pods()
-    with pytest.raises(ValueError, match="--reset-then-reuse-values"):
-        render({"backup": VOLUME}, chart)
-
-
 @pytest.mark.parametrize(("gateway", "port"), [("kurrentdb", 2113), ("registry", 8081)])
-def test_an_older_release_keeps_an_external_port_of_a_newer_gateway(
+def test_the_external_port_replaces_a_gateway_with_its_number(
     gateway: str, port: int
 ) -> None:
     """Server-side apply rejects a container that lists a port twice."""

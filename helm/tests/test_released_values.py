@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shutil
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -61,6 +62,20 @@ def test_released_values_exist_and_render() -> None:
     new = yaml.safe_load((CHART / "values.yaml").read_text())
     assert set(keys(old)) - set(keys(new)) == set()
     assert render(old).keys() == render().keys()
+
+
+def test_released_values_can_replace_the_defaults(tmp_path: Path) -> None:
+    """As with --reuse-values."""
+    chart = shutil.copytree(CHART, tmp_path / "kontiki")
+    shutil.copy(RELEASED / "values.yaml", chart)
+    values = {
+        "backup": {"enabled": True, "claimName": "backups", "incremental": True},
+        "link": {"enabled": True, "file": "# empty"},
+    }
+    old, new = render(values, chart), render(values)
+    assert old.pods() == new.pods()
+    for name in "CronJob/kontiki-backup", "Deployment/kontiki-link":
+        assert old[name] == new[name]
 
 
 def test_the_schema_accepts_what_it_accepted() -> None:

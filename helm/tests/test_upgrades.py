@@ -78,21 +78,6 @@ def test_an_authority_that_is_not_generated_yet_is_not_trusted(upgrade: Upgrade)
         upgrade(found, tls={"caSecretName": "both"})
 
 
-def test_pods_of_the_former_chart_keep_their_file_until_all_are_replaced(upgrade: Upgrade) -> None:
-    def file(objects: Objects) -> object:
-        return objects["ConfigMap/kontiki"]["data"]["kontiki.toml"]
-
-    former: Object = {"StatefulSet/kontiki": {"spec": {"replicas": 3}}}
-    former["ConfigMap/kontiki"] = {"data": {"kontiki.toml": "# former\n"}}
-    first = upgrade(former, settings=MISSPELLED)
-    assert file(first) == "# former\n"
-    assert "log_level" in first.pod["metadata"]["annotations"]["kontiki/config"]
-    found = {name: it for name, it in first.items() if not name.startswith("Job/")}
-    assert file(upgrade(found)) == file(render())
-    found["StatefulSet/kontiki"]["status"] = ROLLING
-    assert file(upgrade(found)) == "# former\n"
-
-
 @pytest.mark.parametrize(
     "own", [{"secretName": "own"}, {"issuerRef": {"name": "company"}}], ids=str
 )

@@ -1,7 +1,6 @@
-{{/* Whether the release has an autoscaler. The values lack `autoscaling` after --reuse-values from
-an older release. */}}
+{{/* Whether the release has an autoscaler. */}}
 {{- define "kontiki.autoscaling" -}}
-{{ if (.Values.autoscaling | default dict).enabled }}yes{{ end }}
+{{ if .Values.autoscaling.enabled }}yes{{ end }}
 {{- end }}
 
 {{/* Number of nodes of this revision, including those that the autoscaler has added.
@@ -32,7 +31,7 @@ deleted to enlarge its volumes. */}}
 {{/* Fails if Kubernetes could stop nodes that hold data. */}}
 {{- define "kontiki.autoscaling.check" -}}
 {{- $name := include "kontiki.name" . }}
-{{- $found := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | default dict }}
+{{- $found := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- $size := include "kontiki.size" . | int }}
 {{- if include "kontiki.autoscaling" . }}
 {{- $values := .Values.autoscaling }}

@@ -1,12 +1,11 @@
-{{/* Whether this revision restores a backup. The values lack `restore` after --reuse-values from an
-older release. */}}
+{{/* Whether this revision restores a backup. */}}
 {{- define "kontiki.restoring" -}}
-{{ if (.Values.restore | default dict).enabled }}yes{{ end }}
+{{ if .Values.restore.enabled }}yes{{ end }}
 {{- end }}
 
 {{/* Spec of a Job that can access the backups. Arguments: dict "root" . "name" ... "args" (list ...). */}}
 {{- define "kontiki.backupJob" -}}
-{{- $backup := .root.Values.backup | default dict }}
+{{- $backup := .root.Values.backup }}
 {{- if eq (empty $backup.s3Url) (empty $backup.claimName) }}
 {{- fail (printf "%s.enabled requires exactly one of backup.s3Url and backup.claimName" .name) }}
 {{- end }}
@@ -17,7 +16,7 @@ older release. */}}
 {{- $volumes = append $volumes (dict "name" "backups" "persistentVolumeClaim" (dict "claimName" .)) }}
 {{- $mounts = append $mounts (dict "name" "backups" "mountPath" "/backups") }}
 {{- end }}
-{{- $key := $backup.keySecretName | default (.root.Values.encryption | default dict).secretName }}
+{{- $key := $backup.keySecretName | default .root.Values.encryption.secretName }}
 {{- if $key }}
 {{- $args = concat $args (list "--key-file" "/etc/kontiki/encryption/keys") }}
 {{- $volumes = append $volumes (dict "name" "encryption" "secret" (dict "secretName" $key "defaultMode" 0440 "items" (list (dict "key" "keys" "path" "keys")))) }}

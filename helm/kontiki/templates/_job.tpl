@@ -14,13 +14,13 @@ template:
 
 {{/* Labels of a Job or CronJob. */}}
 {{- define "kontiki.job.labels" -}}
-{{- $given := (.Values.jobs | default dict).labels }}
+{{- $given := .Values.jobs.labels }}
 {{- include "kontiki.patched" (list dict $given (include "kontiki.labels" . | fromYaml)) }}
 {{- end }}
 
 {{/* Additional annotations of a Job or CronJob, indented for its metadata. */}}
 {{- define "kontiki.job.annotations" -}}
-{{- with (.Values.jobs | default dict).annotations }}{{ toYaml . | nindent 4 }}{{ end }}
+{{- with .Values.jobs.annotations }}{{ toYaml . | nindent 4 }}{{ end }}
 {{- end }}
 
 {{/* Labels of a pod that runs commands. Arguments: list ROOT COMPONENT. The chart's labels take
@@ -28,11 +28,11 @@ precedence, so that no Service selects the pod. */}}
 {{- define "kontiki.job.podLabels" -}}
 {{- $values := (first .).Values }}
 {{- $own := set (include "kontiki.instance" (first .) | fromYaml) "app.kubernetes.io/component" (last .) }}
-{{- include "kontiki.patched" (list dict $values.podLabels ($values.jobs | default dict).podLabels $own) }}
+{{- include "kontiki.patched" (list dict $values.podLabels $values.jobs.podLabels $own) }}
 {{- end }}
 
 {{- define "kontiki.job.podAnnotations" -}}
-{{- include "kontiki.patched" (list dict .Values.podAnnotations (.Values.jobs | default dict).podAnnotations) }}
+{{- include "kontiki.patched" (list dict .Values.podAnnotations .Values.jobs.podAnnotations) }}
 {{- end }}
 
 {{/* Spec of a pod that runs commands in sequence. From the nodes' podSpec, it takes the fields that
@@ -41,7 +41,7 @@ decide whether a pod is admitted and can reach the nodes. A sidecar would keep i
 {{- $root := .root }}
 {{- $containers := list }}
 {{- $shared := pick ($root.Values.containerSpec | default dict) "securityContext" }}
-{{- $changes := concat (list $shared ($root.Values.jobs | default dict).containerSpec) (.containerSpec | default list) }}
+{{- $changes := concat (list $shared $root.Values.jobs.containerSpec) (.containerSpec | default list) }}
 {{- range .containers }}
 {{- $container := include "kontiki.command" (dict "root" $root "name" .name "args" .args) | fromYaml }}
 {{- $containers = append $containers (include "kontiki.patched" (prepend $changes $container) | fromYaml) }}
@@ -56,7 +56,7 @@ decide whether a pod is admitted and can reach the nodes. A sidecar would keep i
 {{- $_ := set $pod "volumes" (fromYamlArray .) }}
 {{- end }}
 {{- $shared = pick ($root.Values.podSpec | default dict) "securityContext" "hostUsers" "serviceAccountName" "imagePullSecrets" "dnsPolicy" "dnsConfig" }}
-{{- include "kontiki.patched" (concat (list $pod $shared ($root.Values.jobs | default dict).podSpec) (.podSpec | default list)) }}
+{{- include "kontiki.patched" (concat (list $pod $shared $root.Values.jobs.podSpec) (.podSpec | default list)) }}
 {{- end }}
 
 {{/* A container that runs one CLI command. Arguments: dict "root" . "name" ... "args" (list

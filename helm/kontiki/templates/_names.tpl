@@ -40,16 +40,15 @@ domain. */}}
 {{ include "kontiki.nodes" . }}.{{ .Release.Namespace }}.svc
 {{- end }}
 
-{{/* Host names under which browsers may use the console: those of the Services, and those in the
-settings. NAME.NAMESPACE is left out, because it can be a public domain, such as kontiki.dev. */}}
+{{/* Host names under which browsers may use the console: those of the Services.
+NAME.NAMESPACE is left out, because it can be a public domain, such as kontiki.dev. */}}
 {{- define "kontiki.console.hosts" -}}
 {{- $name := include "kontiki.name" . }}
 {{- $hosts := list $name }}
 {{- range list (printf "%s.%s.svc" $name .Release.Namespace) (printf "*.%s" (include "kontiki.domain" .)) }}
 {{- $hosts = concat $hosts (list . (printf "%s.cluster.local" .)) }}
 {{- end }}
-{{- $given := get .Values.settings "console.allowed_hosts" | default list | join "," }}
-{{- append $hosts $given | compact | join "," }}
+{{- join "," $hosts }}
 {{- end }}
 
 {{/* Labels that all objects and pods of this Kontiki cluster have. */}}
@@ -83,10 +82,9 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version | replace "+" "_" }}
 {{- end -}}
 {{- end }}
 
-{{/* Policy for plaintext connections. Needs a default, because tls.plainText is unset after
---reuse-values from an older release. */}}
+{{/* Policy for plaintext connections. */}}
 {{- define "kontiki.tls.plain" -}}
-{{ ternary (.Values.tls.plainText | default "refused") "only" .Values.tls.enabled }}
+{{ ternary .Values.tls.plainText "only" .Values.tls.enabled }}
 {{- end }}
 
 {{/* Whether the access Secret is mounted: credentials for the `kontiki` CLI, and the secret that

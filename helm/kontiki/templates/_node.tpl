@@ -34,7 +34,7 @@ volumes:
   {{- if .Values.access.enabled }}
   - {{- include "kontiki.metrics.volume" . | nindent 4 }}
   {{- end }}
-  {{- with (.Values.encryption | default dict).secretName }}
+  {{- with .Values.encryption.secretName }}
   - name: encryption
     secret:
       secretName: {{ . | quote }}
@@ -64,8 +64,6 @@ env:
     value: {{ $own }}:9641
   - name: KONTIKI_CLIENT_ADVERTISE
     value: {{ $own }}:9640
-  - name: KONTIKI_CONSOLE_HOSTS
-    value: {{ include "kontiki.console.hosts" . | quote }}
   - name: KONTIKI_INITIAL_MEMBERS
     valueFrom:
       configMapKeyRef:
@@ -160,7 +158,7 @@ volumeMounts:
     mountPath: /etc/kontiki/metrics
     readOnly: true
   {{- end }}
-  {{- if (.Values.encryption | default dict).secretName }}
+  {{- if .Values.encryption.secretName }}
   - name: encryption
     mountPath: /etc/kontiki/encryption
     readOnly: true

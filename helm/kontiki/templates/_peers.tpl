@@ -1,7 +1,7 @@
 {{/* Fails an upgrade after which old and new pods would not authenticate each other. */}}
 {{- define "kontiki.checkPeers" -}}
 {{- $name := include "kontiki.name" . }}
-{{- $found := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | default dict }}
+{{- $found := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- range $volume := dig "spec" "template" "spec" "volumes" list $found }}
 {{- $secrets := list (dig "secret" "secretName" "" $volume) }}
 {{- range dig "projected" "sources" list $volume }}
@@ -28,7 +28,7 @@ their trusted CAs last. */}}
 {{- with first . }}
 {{- $old := first $secrets }}
 {{- $new := include "kontiki.tls.secret" . }}
-{{- $existing := lookup "v1" "Secret" .Release.Namespace $new | default dict }}
+{{- $existing := lookup "v1" "Secret" .Release.Namespace $new }}
 {{- $issuer := (.Values.tls.issuerRef | default dict).name | default "" }}
 {{- $isReissued := and (not .Values.tls.secretName) (ne $issuer (dig "metadata" "annotations" "cert-manager.io/issuer-name" "" $existing)) }}
 {{- $isChanged := or $isReissued (ne $old $new) (ne (last $secrets) (include "kontiki.tls.caSecret" .)) }}

@@ -5,7 +5,7 @@ keeps its ids, which own its data. */}}
 {{- if .Values.openshift }}yes{{ end }}
 {{- else if .Capabilities.APIVersions.Has "security.openshift.io/v1" }}
 {{- $name := include "kontiki.name" . }}
-{{- $found := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | default dict }}
+{{- $found := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- if not (dig "spec" "template" "spec" "securityContext" "runAsUser" 0 $found) }}yes{{ end }}
 {{- end }}
 {{- end }}

@@ -30,7 +30,7 @@ reaches, advertises localhost. */}}
 {{- $_ := set $settings "access.administrator_file" "/etc/kontiki/access/administrator" }}
 {{- $_ := set $settings "access.metrics_token_file" "/etc/kontiki/metrics/token" }}
 {{- end }}
-{{- if (.Values.encryption | default dict).secretName }}
+{{- if .Values.encryption.secretName }}
 {{- $_ := set $settings "storage.key_file" "/etc/kontiki/encryption/keys" }}
 {{- end }}
 {{- if .Values.external.enabled }}
@@ -42,13 +42,15 @@ reaches, advertises localhost. */}}
 {{- $_ := set $settings (printf "listen.outside_%s.address" $name) (printf "%s:%d" $any (int $port)) }}
 {{- end }}
 {{- end }}
-{{- $backup := .Values.backup | default dict }}
+{{- $backup := .Values.backup }}
 {{- if and $backup.enabled $backup.alertAfter }}
 {{- $_ := set $settings "cluster.backup_age_ms_max" $backup.alertAfter }}
 {{- end }}
 {{- range $key, $value := .Values.settings }}
 {{- include "kontiki.settings.add" (list $settings $key $value) }}
 {{- end }}
+{{- $hosts := get $settings "console.allowed_hosts" | default list | join "," }}
+{{- $_ := set $settings "console.allowed_hosts" (list (include "kontiki.console.hosts" .) $hosts | compact | join ",") }}
 {{- range $key, $value := $settings }}
 {{ $key }} = {{ include "kontiki.toml" (list $key $value) }}
 {{- end }}
@@ -112,20 +114,4 @@ downwardAPI:
   items:
     - path: {{ . }}
       fieldRef: {apiVersion: v1, fieldPath: "metadata.annotations['kontiki/config']"}
-{{- end }}
-
-{{/* The ConfigMap entry that pods of chart 0.1.0 mount. It keeps its text while such pods may exist.
-Arguments: list ROOT CONFIGMAP KEY TEXT WORKLOAD IS_ROLLING. */}}
-{{- define "kontiki.formerFile" -}}
-{{- $name := index . 1 }}
-{{- $key := index . 2 }}
-{{- $text := index . 3 }}
-{{- $workload := index . 4 }}
-{{- $isCurrent := dig "spec" "template" "metadata" "annotations" "kontiki/config" "" $workload }}
-{{- if or (last .) (not $isCurrent) }}
-{{- with first . }}
-{{- $text = dig "data" $key $text (lookup "v1" "ConfigMap" .Release.Namespace $name) }}
-{{- end }}
-{{- end }}
-{{- $key }}: {{ toJson $text }}
 {{- end }}

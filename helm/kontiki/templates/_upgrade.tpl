@@ -11,7 +11,7 @@ access.enabled: {{ .Values.access.enabled | quote }}
 modified. */}}
 {{- define "kontiki.check" -}}
 {{- $name := include "kontiki.name" . }}
-{{- $found := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | default dict }}
+{{- $found := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- $old := dig "metadata" "annotations" "kontiki/fixed" "{}" $found | fromJson }}
 {{- $new := include "kontiki.fixed" . | fromYaml }}
 {{- $why := "see docs/operate/kubernetes.md for the procedure" }}

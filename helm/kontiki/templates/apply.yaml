@@ -1,6 +1,6 @@
 {{- /* Applies a file of definitions after each installation and upgrade, once scaling has ended.
 A rollback does not apply the earlier file, because that could delete queues with messages. */}}
-{{- $apply := .Values.apply | default dict }}
+{{- $apply := .Values.apply }}
 {{- if $apply.enabled }}
 {{- if eq (empty $apply.file) (empty $apply.configMapName) }}
 {{- fail "apply.enabled requires either apply.file or apply.configMapName: pass --set-file apply.file=definitions.toml" }}

@@ -1,11 +1,7 @@
-{{- $backup := .Values.backup | default dict }}
+{{- $backup := .Values.backup }}
 {{- if $backup.enabled }}
-{{- /* After --reuse-values from an older release, the defaults of values.yaml are missing. */}}
-{{- if not (and $backup.schedule $backup.timeoutSeconds (hasKey $backup "keep") (hasKey $backup "alertAfter")) }}
-{{- fail "backup.enabled requires backup.schedule, backup.keep, backup.alertAfter and backup.timeoutSeconds: to get their defaults, upgrade with --reset-then-reuse-values" }}
-{{- end }}
 {{- $args := list "backup" "create" ($backup.s3Url | default "/backups") }}
-{{- if not (or $backup.keySecretName (.Values.encryption | default dict).secretName) }}
+{{- if not (or $backup.keySecretName .Values.encryption.secretName) }}
 {{- $settings := include "kontiki.settings.effective" . | fromYaml }}
 {{- if $backup.allowUnencrypted }}
 {{- $args = append $args "--allow-unencrypted" }}
@@ -17,7 +13,7 @@
 {{- $args = concat $args (list "--keep" (toString (int .))) }}
 {{- end }}
 {{- if $backup.incremental }}
-{{- $args = concat $args (list "--incremental" "--full-every" ($backup.fullEvery | default "7d")) }}
+{{- $args = concat $args (list "--incremental" "--full-every" $backup.fullEvery) }}
 {{- end }}
 apiVersion: {{ ternary "batch/v1" "batch/v1beta1" (semverCompare ">=1.21-0" .Capabilities.KubeVersion.Version) }}
 kind: CronJob
@@ -42,7 +38,7 @@ spec:
   jobTemplate:
     metadata:
       labels: {{- include "kontiki.job.labels" . | nindent 8 }}
-      {{- with (.Values.jobs | default dict).annotations }}
+      {{- with .Values.jobs.annotations }}
       annotations: {{- toYaml . | nindent 8 }}
       {{- end }}
     spec:

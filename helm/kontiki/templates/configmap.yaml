@@ -1,7 +1,4 @@
 {{- $name := include "kontiki.name" . }}
-{{- $found := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | default dict }}
-{{- $isRolling := ne (dig "status" "currentRevision" "" $found) (dig "status" "updateRevision" "" $found) }}
-{{- $settings := printf "%s\n" (include "kontiki.settings" . | trim) }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -16,4 +13,3 @@ data:
   # Tells the scale-in job of a rollback how many nodes are deployed.
   size: {{ include "kontiki.size" . | quote }}
   {{- end }}
-  {{- include "kontiki.formerFile" (list . $name "kontiki.toml" $settings $found $isRolling) | nindent 2 }}

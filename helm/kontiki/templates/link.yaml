@@ -1,4 +1,4 @@
-{{- $link := .Values.link | default dict }}
+{{- $link := .Values.link }}
 {{- if $link.enabled }}
 {{- $file := required "link.enabled requires link.file: pass --set-file link.file=links.toml" $link.file }}
 {{- $name := printf "%s-link" (include "kontiki.name" .) }}
@@ -37,23 +37,12 @@
   )
 }}
 {{- /* The apply job may create the link's topics, and `helm --wait` runs it only once all is ready. */}}
-{{- if not (.Values.apply | default dict).enabled }}
+{{- if not .Values.apply.enabled }}
 {{- $_ := set $container "readinessProbe" (dict "httpGet" (dict "path" "/status?ready" "port" "metrics" "scheme" $scheme) "periodSeconds" 3 "timeoutSeconds" 3) }}
 {{- end }}
 {{- with $link.envSecretName }}
 {{- $_ := set $container "envFrom" (list (dict "secretRef" (dict "name" .))) }}
 {{- end }}
-{{- $found := lookup "apps/v1" "Deployment" .Release.Namespace $name | default dict }}
-{{- $isRolling := ne (dig "status" "replicas" 0 $found | int) (dig "status" "updatedReplicas" 0 $found | int) }}
-apiVersion: v1
-kind: ConfigMap
-metadata:
-  name: {{ $name }}
-  namespace: {{ .Release.Namespace | quote }}
-  labels: {{- include "kontiki.labels" . | nindent 4 }}
-data:
-  {{- include "kontiki.formerFile" (list . $name "links.toml" $file $found $isRolling) | nindent 2 }}
----
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -62,7 +51,7 @@ metadata:
   labels: {{- include "kontiki.labels" . | nindent 4 }}
 spec:
   {{- /* A link would create queues in the empty cluster, which then refuses the restore. */}}
-  replicas: {{ if include "kontiki.restoring" . }}0{{ else }}{{ ternary $link.replicas 1 (hasKey $link "replicas") | int }}{{ end }}
+  replicas: {{ if include "kontiki.restoring" . }}0{{ else }}{{ int $link.replicas }}{{ end }}
   # The old pod runs until the new one has had no problem for this long.
   minReadySeconds: 15
   selector:

@@ -1,5 +1,5 @@
 {{- /* Separate from the access Secret, so that Prometheus need not read the administrator's. */}}
-{{- if and (or .Values.access.enabled (.Values.link | default dict).enabled) (not .Values.monitoring.secretName) }}
+{{- if and (or .Values.access.enabled .Values.link.enabled) (not .Values.monitoring.secretName) }}
 {{- $name := include "kontiki.metrics.secret" . }}
 {{- $old := (lookup "v1" "Secret" .Release.Namespace $name).data | default dict }}
 apiVersion: v1

@@ -33,7 +33,7 @@ spec:
         - {action: replace, sourceLabels: [node], regex: "{{ add1 . }}", targetLabel: peer_pod, replacement: "{{ $name }}-{{ . }}"}
         {{- end }}
       {{- include "kontiki.scrape" (list . .Values.access.enabled) | trim | nindent 6 }}
-{{- if (.Values.link | default dict).enabled }}
+{{- if .Values.link.enabled }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor

@@ -3,7 +3,7 @@ resumes or confirms the same restore, and a cluster with other data refuses it. 
 {{- if include "kontiki.restoring" . }}
 {{- $restore := .Values.restore }}
 {{- /* Without `helm --wait`, the job starts before the nodes. */}}
-{{- $args := list "backup" "restore" ((.Values.backup | default dict).s3Url | default "/backups") "--timeout=10min" }}
+{{- $args := list "backup" "restore" (.Values.backup.s3Url | default "/backups") "--timeout=10min" }}
 {{- with $restore.backup }}{{ $args = append $args (printf "--backup=%s" .) }}{{ end }}
 {{- if $restore.allowUnencrypted }}{{ $args = append $args "--allow-unencrypted" }}{{ end }}
 {{- if $restore.allowExpiry }}{{ $args = append $args "--allow-expiry" }}{{ end }}

@@ -7,7 +7,7 @@ known. Therefore every revision has this job, and it asks the cluster which node
 {{- if not (include "kontiki.omitsSize" .) }}
 {{- $size := include "kontiki.size" . }}
 {{- $upgrade := or (gt (include "kontiki.running" . | int) (int $size)) (include "kontiki.scaleInUnfinished" .) }}
-{{- /* A variable instead of a flag, which an older image would reject. */}}
+{{- /* A variable instead of a flag, because the entry is missing with autoscaling. */}}
 {{- $source := dict "configMapKeyRef" (dict "name" (include "kontiki.name" .) "key" "size" "optional" true) }}
 {{- $container := dict "env" (list (dict "name" "KONTIKI_DEPLOYED_NODES" "valueFrom" $source)) }}
 {{- $args := list "cluster" "remove-node" "--above" $size "--wait" "24h" }}

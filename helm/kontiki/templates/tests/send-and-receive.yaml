@@ -18,10 +18,10 @@ spec:
   {{- include "kontiki.commands" (dict "root" . "containers" (list
     (dict "name" "create-topic" "args" (list "topic" "create" $thing "--if-not-exists"))
     (dict "name" "produce" "args" (list "produce" $thing "--file" "/etc/passwd"))
-    (dict "name" "consume" "args" (list "consume" $thing "--from" "earliest" "--max-records" "1"))
+    (dict "name" "consume" "args" (list "consume" $thing "--from" "earliest" "--count" "1"))
     (dict "name" "delete-topic" "args" (list "topic" "delete" $thing))
     (dict "name" "create-queue" "args" (list "queue" "create" $thing "--if-not-exists"))
     (dict "name" "send" "args" (list "queue" "send" $thing "a message"))
-    (dict "name" "receive" "args" (list "queue" "receive" $thing "--wait-ms" "30s" "--ack"))
+    (dict "name" "receive" "args" (list "queue" "receive" $thing "--wait" "30s" "--ack"))
     (dict "name" "delete-queue" "args" (list "queue" "delete" $thing))
   )) | nindent 2 }}
