@@ -120,7 +120,7 @@ def test_the_package_and_the_tarball_have_what_a_machine_needs(
         assert (root / path).stat().st_size > 0
     assert "\nrocksdb " in (root / NOTICES).read_text()
     assert "\nlibc6 " not in (root / NOTICES).read_text()
-    for script in ["postinst", "prerm", "postrm"]:
+    for script in ["preinst", "postinst", "prerm", "postrm"]:
         run("sh", "-n", root / "DEBIAN" / script)
     [glibc] = set(re.findall(r"glibc (\d\.\d+)", (ROOT / "docs/start/install.md").read_text()))
     depends = f"adduser, libc6 (>= {glibc}), libgcc-s1\n"

@@ -18,6 +18,16 @@ pytestmark = pytest.mark.skipif(
 CONFIG = "/etc/kontiki/kontiki.toml"
 DROP_IN = "/etc/systemd/system/kontiki.service.d/own.conf"
 INSTALL = "dpkg --force-depends --install"
+# Its cluster has the feature level in /run/level, and without that file does not respond.
+EARLIER_PROGRAM = """#!/bin/sh
+case $1 in
+server) exec sleep infinity ;;
+config) echo 'client_listen = "0.0.0.0:9650"' ;;
+cluster)
+    case $* in *--bootstrap=127.0.0.1:9650*) ;; *) exit 1 ;; esac
+    level=$(cat /run/level) && echo "cluster 6c15, feature level $level (reported by node 1)" ;;
+esac
+"""
 
 
 class Machine:
@@ -43,21 +53,21 @@ class Machine:
         self.run("systemctl is-active kontiki")
         return self.run("systemctl show --property=MainPID kontiki")
 
-    def start_earlier(self) -> str:
-        self.run(f"{INSTALL} /packages/earlier.deb; systemctl daemon-reload")
+    def start_earlier(self, version: str = "0.3.0") -> str:
+        self.run(f"{INSTALL} /packages/{version}.deb; systemctl daemon-reload")
         self.run("systemctl start kontiki")
         return self.node()
 
 
-def build_earlier(root: Path, package: Path) -> None:
+def build_earlier(root: Path, package: Path, version: str) -> None:
     """A release whose configuration is a conffile, and whose node accepts any setting."""
     files = {
         CONFIG: (DEPLOY / "package/kontiki.toml").read_text(),
         "/usr/lib/systemd/system/kontiki.service": (DEPLOY / "systemd/kontiki.service").read_text(),
-        "/usr/bin/kontiki": "#!/bin/sh\nexec sleep infinity\n",
+        "/usr/bin/kontiki": EARLIER_PROGRAM,
         "/DEBIAN/postinst": "#!/bin/sh\nadduser --system --group --no-create-home kontiki\n",
         "/DEBIAN/conffiles": f"{CONFIG}\n",
-        "/DEBIAN/control": "Package: kontiki\nVersion: 0.3.0\nArchitecture: all\n",
+        "/DEBIAN/control": f"Package: kontiki\nVersion: {version}\nArchitecture: all\n",
     }
     for name, text in files.items():
         path = root / name[1:]
@@ -75,7 +85,8 @@ def packages(tmp_path_factory: pytest.TempPathFactory) -> Path:
     variables = {"KONTIKI_BIN": str(folder / "kontiki"), "KONTIKI_PROGRAM": KONTIKI}
     run(ROOT / "scripts/package", folder, **variables)
     next(folder.glob("*.deb")).rename(folder / "new.deb")
-    build_earlier(folder / "earlier", folder / "earlier.deb")
+    for version in "0.2.0", "0.3.0":
+        build_earlier(folder / version, folder / f"{version}.deb", version)
     return folder
 
 
@@ -126,7 +137,8 @@ def booted(packages: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator
 @pytest.fixture
 def machine(booted: Machine) -> Iterator[Machine]:
     yield booted
-    booted.run(f"dpkg --purge kontiki; rm -rf /var/lib/kontiki {DROP_IN}; test ! -e /etc/kontiki")
+    booted.run(f"dpkg --purge kontiki; rm -rf /var/lib/kontiki /run/level {DROP_IN}")
+    booted.run("test ! -e /etc/kontiki")
 
 
 def test_a_new_installation_needs_the_generated_login(machine: Machine) -> None:
@@ -148,6 +160,27 @@ def test_an_upgrade_restarts_the_node_without_logins(machine: Machine) -> None:
     machine.run(f"{INSTALL} /packages/new.deb")
     assert machine.node() != node and machine.run("cat /etc/kontiki/*") == files
     machine.run("kontiki cluster health --wait=1min; kontiki topic list")
+
+
+@pytest.mark.parametrize(("version", "level"), [("0.2.0", ""), ("0.3.0", "2")])
+def test_an_old_cluster_must_stop_first(machine: Machine, version: str, level: str) -> None:
+    node = machine.start_earlier(version)
+    if level:
+        machine.write("/run/level", level)
+    status, output = machine.attempt(f"{INSTALL} /packages/new.deb")
+    assert status != 0 and "systemctl stop kontiki" in output
+    assert ("upgrade all nodes to 0.3.0" in output) == (not level)
+    assert machine.node() == node and machine.run("cat /usr/bin/kontiki") == EARLIER_PROGRAM
+    machine.run(f"systemctl stop kontiki; {INSTALL} /packages/new.deb; systemctl start kontiki")
+    machine.run("kontiki cluster health --wait=1min")
+
+
+@pytest.mark.parametrize("level", ["3", "11"])
+def test_the_previous_release_rolls(machine: Machine, level: str) -> None:
+    node = machine.start_earlier()
+    machine.write("/run/level", level)
+    machine.run(f"{INSTALL} /packages/new.deb")
+    assert machine.node() != node
 
 
 def test_the_old_node_runs_until_the_new_one_can_start(machine: Machine) -> None:

@@ -40,6 +40,8 @@ from native_load import BOTH_AUTHORITIES, USER, NativeLoad
 from protocol_load import Access, ProtocolLoad, check_stored
 
 RELEASED_COMMIT = "af276c0a"
+# Release 0.2.0, whose nodes cannot run beside this release's.
+FULL_STOP_COMMIT = "61ffe77"
 NAMES = PRIMARY, RESTORED, STANDBY = "kontiki", "kontiki-restored", "kontiki-standby"
 MISSPELLED = r"settings.telemetry\.log_level=debug"
 BACKUP = "backup.enabled=true", "backup.claimName=backups", "backup.keySecretName=backup-key"
@@ -105,14 +107,50 @@ class Scenario:
         files = self.authority.issue(names)
         apply("Secret", "own-tls", stringData={it.name: it.read_text() for it in files})
 
+    def chart_of(self, commit: str) -> Path:
+        root, archive = CHART.parents[1], self.folder / "released.tar"
+        run("git", "-C", root, "archive", "-o", archive, commit, "helm", "deploy")
+        run("tar", "-C", self.folder, "-xf", archive)
+        return self.folder / "helm/kontiki"
+
+    def full_stop(self, image: str) -> None:
+        """Runs the commands of the upgrade page."""
+        it, bodies = self.primary, [f"message-{number}" for number in range(3)]
+        with self.step("install 0.2.0"):
+            # A node that stops last would otherwise wait a minute for the others.
+            values = *image_values(image), "stopWaitSeconds=1", "upgradeOnlyIfHealthy=true"
+            it.helm("install", *values, chart=self.chart_of(FULL_STOP_COMMIT))
+            it.wait_healthy(3)
+            it.kontiki("queue", "create", "stored")
+            for body in bodies:
+                it.kontiki("queue", "send", "stored", body)
+        upgrade = [*HELM, "upgrade", PRIMARY, str(CHART), "--reset-then-reuse-values"]
+        upgrade += [f"--set={value}" for value in self.image]
+        with self.step("refuse a rolling upgrade"):
+            before = {pod["metadata"]["uid"] for pod in it.pods().values()}
+            refused("stop all nodes", lambda: run(*upgrade))
+            after = {pod["metadata"]["uid"] for pod in it.pods().values()}
+            require(before == after, "a pod was replaced")
+        with self.step("stop all nodes"):
+            nodes = f"statefulset/{PRIMARY}"
+            kubectl("scale", nodes, "--replicas=0")
+            kubectl("wait", nodes, "--for=jsonpath={.status.replicas}=0", "--timeout=5m")
+        with self.step("start all nodes"):
+            is_helm_3 = run(*HELM, "version", "--short").startswith("v3")
+            run(*upgrade, *([] if is_helm_3 else ["--server-side=true", "--force-conflicts"]))
+            it.wait_healthy(3)
+            require(not any(map(restarts, it.pods().values())), "a node has exited")
+            level = it.json("cluster", "describe")["feature_level"]
+            require(level == 11, f"the feature level is {level}")
+            received = it.kontiki("queue", "peek", "stored")
+            require(all(body in received for body in bodies), f"messages are lost: {received}")
+            it.kontiki("queue", "send", "stored", "new")
+
     def install(self, access: Access) -> None:
         with self.step("install"):
             if self.released_image:
-                root, archive = CHART.parents[1], self.folder / "released.tar"
-                run("git", "-C", root, "archive", "-o", archive, RELEASED_COMMIT, "helm", "deploy")
-                run("tar", "-C", self.folder, "-xf", archive)
                 old = *image_values(self.released_image), f"{DELETED}=false"
-                self.primary.helm("install", *old, chart=self.folder / "helm/kontiki")
+                self.primary.helm("install", *old, chart=self.chart_of(RELEASED_COMMIT))
             else:
                 self.primary.helm("install")
             self.primary.wait_healthy(3)
@@ -337,6 +375,7 @@ def main() -> None:
     add("--context", required=True, help="kubectl context of the cluster")
     add("--image", required=True, help="image to test, as NAME:TAG")
     add("--released-image", help=f"image of commit {RELEASED_COMMIT}, to upgrade from its chart")
+    add("--full-stop-from", metavar="IMAGE", help="only test a full stop from this image of 0.2.0")
     add("--set", action="append", default=[], metavar="NAME=VALUE", help="chart value")
     add("--keep", action="store_true", help="keep the namespace")
     arguments = parser.parse_args()
@@ -344,7 +383,11 @@ def main() -> None:
     try:
         kubectl("create", "namespace", SPACE)
         with tempfile.TemporaryDirectory() as folder:
-            Scenario(arguments, Path(folder)).run()
+            scenario = Scenario(arguments, Path(folder))
+            if arguments.full_stop_from:
+                scenario.full_stop(arguments.full_stop_from)
+            else:
+                scenario.run()
         if not arguments.keep:
             kubectl("delete", "namespace", SPACE)
     except Failure as failure:

@@ -340,9 +340,7 @@ def test_wrong_backup_values_are_named(backup: Object, named: str) -> None:
 
 
 @pytest.mark.parametrize(("gateway", "port"), [("kurrentdb", 2113), ("registry", 8081)])
-def test_the_external_port_replaces_a_gateway_with_its_number(
-    gateway: str, port: int
-) -> None:
+def test_the_external_port_replaces_a_gateway_with_its_number(gateway: str, port: int) -> None:
     """Server-side apply rejects a container that lists a port twice."""
     external: Object = {"enabled": True, "domain": "example.com", "port": port}
     objects = render({"external": external})

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from chart import Object, Objects, render, upgradable
+from chart import NAMESPACE, Object, Objects, helm, hook, render, upgradable
 
 Upgrade = Callable[..., Objects]
 MISSPELLED = {"telemetry.log_level": "debug"}
@@ -67,6 +67,61 @@ def test_the_check_job_runs_only_if_its_pod_can_start(upgrade: Upgrade) -> None:
     assert job not in upgrade(found, checkSettings=False)
     assert job not in upgrade(found, image=private)
     assert job in upgrade(found | {"Secret/registry": secret()}, image=private)
+
+
+def running(chart: str, image: str, replicas: int = 3, **status: object) -> Object:
+    """Returns the objects of a release with this chart version and image."""
+    pod = {"spec": {"containers": [{"name": "kontiki", "image": image}]}}
+    nodes = {
+        "metadata": {"labels": {"app.kubernetes.io/version": chart}},
+        "spec": {"replicas": replicas, "template": pod},
+        "status": {"replicas": replicas} | status,
+    }
+    return {"StatefulSet/kontiki": nodes}
+
+
+@pytest.mark.parametrize(
+    ("chart", "image"),
+    [("0.1.0", "kontiki:0.3.0"), ("0.2.0", "kontiki@sha256:0"), ("0.3.0", "host:5000/a:0.2.0")],
+)
+def test_old_nodes_must_stop_first(upgrade: Upgrade, chart: str, image: str) -> None:
+    stopping = running(chart, image, 0)
+    stopping["StatefulSet/kontiki"]["status"]["replicas"] = 1
+    for found in running(chart, image), stopping:
+        with pytest.raises(ValueError, match="of 0.3.0 first, or stop all nodes"):
+            upgrade(found)
+    spec = upgrade(running(chart, image, 0))["StatefulSet/kontiki"]["spec"]
+    assert (spec["replicas"], spec["podManagementPolicy"]) == (3, "Parallel")
+
+
+@pytest.mark.parametrize("image", ["kontiki:0.3.0", "kontiki:own", "kontiki@sha256:0"])
+def test_the_previous_release_rolls(upgrade: Upgrade, image: str) -> None:
+    found = running("0.3.0", image)
+    sidecar = {"name": "proxy", "image": "proxy:0.1.0"}
+    found["StatefulSet/kontiki"]["spec"]["template"]["spec"]["containers"].append(sidecar)
+    upgrade(found)
+
+
+def test_the_rollout_of_the_previous_release_must_finish(upgrade: Upgrade) -> None:
+    found = running("0.3.0", "kontiki:0.3.0", 3, **ROLLING)
+    upgrade(found)
+    found["Pod/kontiki-0"] = {"spec": {"containers": [{"name": "kontiki", "image": "a:0.2.0"}]}}
+    with pytest.raises(ValueError, match="stop all nodes"):
+        upgrade(found)
+
+
+def test_no_hook_needs_a_node_after_a_full_stop(tmp_path: Path) -> None:
+    found = running("0.2.0", "kontiki:0.2.0", 0) | {"ServiceAccount/kontiki": {"kind": "any"}}
+    values = {"global": {"found": found}, "upgradeOnlyIfHealthy": True}
+    command = "template", "kontiki", upgradable(tmp_path), "-n", NAMESPACE, "--is-upgrade"
+    objects = Objects(helm(*command, values=values))
+    assert [name for name, it in objects.items() if "upgrade" in hook(it)] == ["Job/kontiki-check"]
+
+
+@pytest.mark.parametrize("settings", [{"amqp.linger_ms": 5}, {"amqp": {"linger_ms": 5}}], ids=str)
+def test_the_deleted_amqp_setting_is_named(settings: Object) -> None:
+    with pytest.raises(ValueError, match="amqp.linger_ms no longer exists"):
+        render({"settings": settings})
 
 
 def test_an_authority_that_is_not_generated_yet_is_not_trusted(upgrade: Upgrade) -> None:

@@ -10,7 +10,9 @@ Argo CD and `helm template`. */}}
 {{- /* A variable or a flag can set a whole table. */}}
 {{- $table := regexFind `^\s*\{.*` $value }}
 {{- $deleted := regexFind `\b(certificate_administrators|(token_)?split_roles)\b` (print $key $table) }}
-{{- if and $deleted (regexMatch `^(access\b|certificate_)` $key) }}
+{{- $deleted = ternary $deleted "" (regexMatch `^(access\b|certificate_)` $key) }}
+{{- if regexMatch `^amqp\b` $key }}{{ $deleted = regexFind `\blinger_ms\b` (print $key $table) }}{{ end }}
+{{- if $deleted }}
 {{- fail (printf "the setting %s no longer exists: remove it from `settings` or `containerSpec` in the same upgrade, and not earlier. If you reuse values, set it to null (see CHANGELOG.md)" (ternary $key (printf "%s in %s" $deleted $key) (empty $table))) }}
 {{- end }}
 {{- end }}

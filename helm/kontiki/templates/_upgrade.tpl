@@ -38,6 +38,41 @@ modified. */}}
 {{- end }}
 {{- end }}
 
+{{/* Whether the StatefulSet exists, and was scaled to 0 for a full stop. */}}
+{{- define "kontiki.stopped" -}}
+{{- $name := include "kontiki.name" . }}
+{{- if eq (dig "spec" "replicas" 1 (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) | int) 0 }}yes{{ end }}
+{{- end }}
+
+{{/* Fails while nodes run that are too old for a rolling upgrade. The feature level needs no check:
+every cluster that a chart has created began at level 3 or higher. */}}
+{{- define "kontiki.checkRolling" -}}
+{{- $name := include "kontiki.name" . }}
+{{- $found := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- if or (dig "spec" "replicas" 0 $found) (dig "status" "replicas" 0 $found) }}
+{{- $containers := dig "spec" "template" "spec" "containers" list $found }}
+{{- /* An unfinished rollout still has pods of an earlier template. */}}
+{{- if ne (dig "status" "currentRevision" "" $found) (dig "status" "updateRevision" "" $found) }}
+{{- range $index := until (dig "spec" "replicas" 0 $found | int) }}
+{{- $pod := printf "%s-%d" $name $index }}
+{{- with $ }}
+{{- $containers = concat $containers (dig "spec" "containers" list (lookup "v1" "Pod" .Release.Namespace $pod)) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- /* The chart's version also covers images with a digest or a tag of their own. */}}
+{{- $versions := list (dig "metadata" "labels" "app.kubernetes.io/version" "" $found) }}
+{{- range $containers }}
+{{- if eq .name "kontiki" }}{{ $versions = append $versions (splitList ":" .image | last) }}{{ end }}
+{{- end }}
+{{- range $versions }}
+{{- if regexMatch `^0\.[12]\.0$` . }}
+{{- fail (printf "nodes run the chart or image of %s, but a rolling upgrade needs 0.3.0. Either upgrade to the chart and image of 0.3.0 first, or stop all nodes with `kubectl scale -n %s statefulset/%s --replicas=0`, wait until their pods are gone, and repeat this upgrade (see docs/operate/upgrade.md)" . $.Release.Namespace $name) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+
 {{/* Number of replicas before this upgrade. 0 when installing, and with `helm template`. */}}
 {{- define "kontiki.running" -}}
 {{- $name := include "kontiki.name" . }}

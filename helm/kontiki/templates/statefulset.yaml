@@ -1,4 +1,5 @@
 {{- include "kontiki.checkStart" . }}
+{{- include "kontiki.checkRolling" . }}
 {{- include "kontiki.check" . }}
 {{- include "kontiki.checkPeers" . }}
 {{- include "kontiki.unique" . }}
@@ -19,7 +20,8 @@ spec:
   replicas: {{ include "kontiki.size" . }}
   {{- end }}
   serviceName: {{ include "kontiki.nodes" . }}
-  # OrderedReady would deadlock: the first node needs its peers to become ready.
+  # OrderedReady would deadlock: the first node needs its peers to become ready, and after a full
+  # stop, all of them.
   podManagementPolicy: Parallel
   {{- if .Values.persistence.deleteWithRelease }}
   persistentVolumeClaimRetentionPolicy:

@@ -1,7 +1,7 @@
 {{- /* Checks cluster health before an upgrade changes anything, and before the scale-in job moves
 data. Rendered only for upgrades: Argo CD renders every sync as an installation and runs pre-upgrade
 hooks even before the first, when no node exists. */}}
-{{- if and .Values.upgradeOnlyIfHealthy .Release.IsUpgrade }}
+{{- if and .Values.upgradeOnlyIfHealthy .Release.IsUpgrade (not (include "kontiki.stopped" .)) }}
 {{- $args := list "cluster" "health" "--wait" "30s" }}
 apiVersion: batch/v1
 kind: Job
