@@ -178,7 +178,6 @@ nav:
           - reference/backup.md
           - reference/grace.md
           - reference/recover.md
-          - reference/older-builds.md
           - reference/security.md
           - reference/encryption.md
           - reference/console.md

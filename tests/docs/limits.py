@@ -13,18 +13,16 @@ ARCHITECTURE_BYTES_MAX = 20_000
 
 UPGRADE = "docs/operate/upgrade.md"
 UNLIMITED = ("docs/reference/", "docs/runbooks/", "docs/internals/")
-FEATURE_LEVEL = re.compile(r"feature\s+level", re.IGNORECASE)
-MAY_NAME_FEATURE_LEVELS = (
-    UPGRADE,
-    "docs/internals/",
-    "docs/reference/commands.md",
-    "docs/reference/errors.md",
-    "docs/reference/glossary.md",
-    "docs/reference/metrics.md",
-    "docs/reference/older-builds.md",
-    "docs/reference/settings.md",
-    "docs/runbooks/",
-)
+GENERATED = tuple(f"docs/reference/{it}.md" for it in ("commands", "metrics", "settings"))
+HISTORY = (UPGRADE, "CHANGELOG.md", "docs/internals/", *GENERATED)
+# These pages name the version of each measurement.
+MEASUREMENTS = ("README.md", "docs/concepts/performance.md", "docs/reference/sizing.md")
+# Each pattern, and the other pages that may contain it.
+HISTORY_PATTERNS = {
+    r"feature\s+level": ("docs/reference/glossary.md",),
+    r"\blevels?\s+\d": (),
+    r"(?<![\d.])0\.[1-3]\.0(?!\.?\d)": MEASUREMENTS,
+}
 
 
 def excess(name: str, size: int, limit: int, unit: str) -> list[str]:
@@ -40,15 +38,17 @@ def main() -> int:
             total += words
             if name not in (UPGRADE, "CHANGELOG.md"):
                 lengths += excess(name, words, GUIDE_WORDS_MAX, "words")
-        if not name.startswith(MAY_NAME_FEATURE_LEVELS) and (found := FEATURE_LEVEL.search(text)):
-            line = text.count("\n", 0, found.start()) + 1
-            mentions.append(f"{name}:{line}: feature levels belong in {UPGRADE}")
+        for pattern, exempt in HISTORY_PATTERNS.items():
+            found = re.search(pattern, text, re.IGNORECASE)
+            if found and not name.startswith(HISTORY + exempt):
+                line = text.count("\n", 0, found.start()) + 1
+                mentions.append(f"{name}:{line}: {found[0]!r} belongs in {UPGRADE}")
     size = (ROOT / "ARCHITECTURE.md").stat().st_size
     checks = {
         f"all guides: {total:,} words": excess("all guides", total, TOTAL_WORDS_MAX, "words"),
         "length of each guide": lengths,
         "ARCHITECTURE.md": excess("ARCHITECTURE.md", size, ARCHITECTURE_BYTES_MAX, "bytes"),
-        "feature levels": mentions,
+        "feature levels and earlier versions": mentions,
         "the README's figures": figures.mismatches(),
     }
     return pages.summarize([pages.report(*check) for check in checks.items()])
