@@ -59,8 +59,8 @@ def test_argo_cd_neither_sets_the_size_nor_removes_nodes() -> None:
     assert "Job/kontiki-scale-in" not in objects
 
 
-@pytest.mark.parametrize("values", [None, {"omitReplicas": True}])
-def test_without_autoscaling_the_size_is_fixed(values: Object | None) -> None:
+@pytest.mark.parametrize("values", [{}, {"omitReplicas": True}])
+def test_without_autoscaling_the_size_is_fixed(values: Object) -> None:
     objects = render({"autoscaling": values})
     assert AUTOSCALER not in objects and objects[NODES]["spec"]["replicas"] == 3
 

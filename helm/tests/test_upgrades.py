@@ -118,10 +118,11 @@ def test_no_hook_needs_a_node_after_a_full_stop(tmp_path: Path) -> None:
     assert [name for name, it in objects.items() if "upgrade" in hook(it)] == ["Job/kontiki-check"]
 
 
-@pytest.mark.parametrize("settings", [{"amqp.linger_ms": 5}, {"amqp": {"linger_ms": 5}}], ids=str)
-def test_the_deleted_amqp_setting_is_named(settings: Object) -> None:
-    with pytest.raises(ValueError, match="amqp.linger_ms no longer exists"):
-        render({"settings": settings})
+def test_the_deleted_amqp_setting_is_named() -> None:
+    variable = {"name": "KONTIKI_AMQP__LINGER_MS", "value": "5"}
+    for values in {"settings": {"amqp.linger_ms": 5}}, {"containerSpec": {"env": [variable]}}:
+        with pytest.raises(ValueError, match="amqp.linger_ms no longer exists"):
+            render(dict(values))
 
 
 def test_an_authority_that_is_not_generated_yet_is_not_trusted(upgrade: Upgrade) -> None:
