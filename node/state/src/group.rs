@@ -31,7 +31,7 @@ const VERSION: u8 = 1;
 
 /// Maximum length of a group name, in bytes, as in Kafka.
 pub const NAME_BYTES_MAX: usize = 32_767;
-/// Maximum length of a group name below the feature level `LONG_GROUP_NAMES`, in bytes.
+/// Maximum length of a group name below feature level 9, in bytes.
 pub const SHORT_NAME_BYTES_MAX: usize = keys::SHORT_NAME_BYTES_MAX;
 
 /// A group's assignment protocol, which determines where partitions are assigned.
@@ -115,7 +115,7 @@ pub struct CommittedOffset {
     #[n(5)]
     pub copied_ms: Option<i64>,
     /// The result of [`since_ms`](Self::since_ms), unless this commit has set it. Stored from
-    /// feature level `AWAITED_RECORDS`.
+    /// feature level 11.
     #[n(6)]
     pub first_ms: Option<i64>,
 }

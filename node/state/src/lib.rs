@@ -16,6 +16,7 @@
 //! * [`transaction`]: Kafka transactions, units of work and idempotency keys
 //! * `apply`, `overlay`, `merged`: applying one command, and reading its unwritten changes
 //! * [`settings`], `queue_settings`: topic and queue settings; `level`: feature levels
+//! * `legacy`: the rules of old feature levels, for log entries of earlier releases
 //! * [`restore`], [`era`]: restoring a backup, and keeping ids unique across restores
 //! * [`grace`]: the period in which restored or promoted data does not expire
 //! * [`switch`]: a planned switch from a primary to its standby
@@ -43,6 +44,7 @@ pub mod grace;
 pub mod group;
 pub mod hash;
 mod header;
+mod legacy;
 mod level;
 mod merged;
 pub mod model_mutant;

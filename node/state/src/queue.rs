@@ -48,8 +48,8 @@
 //! removed once all its messages are settled, even if earlier batches remain. A receive of an SQS
 //! client follows SQS where that differs; see [`Acquire::is_sqs`].
 
-mod apply;
-mod batches;
+pub(crate) mod apply;
+pub(crate) mod batches;
 mod bounds;
 mod by_group;
 mod command;
@@ -63,8 +63,8 @@ mod hooks;
 mod kept;
 mod lease;
 mod load;
-mod machine;
-mod message;
+pub(crate) mod machine;
+pub(crate) mod message;
 mod pages;
 mod pending;
 mod prefetch;

@@ -9,7 +9,6 @@ mod breaker;
 mod classes;
 mod declaration;
 mod labels;
-mod level;
 mod scopes;
 
 pub use self::backoff::Backoff;
@@ -455,10 +454,8 @@ impl QueueSettings {
     /// keep their settings.
     #[must_use]
     pub fn defaults_at(level: FeatureLevel) -> Self {
-        let has_backoff = level >= FeatureLevel::QUEUE_SETTINGS;
-        let backoff = if has_backoff { Backoff::NEW_QUEUE_DEFAULT } else { Backoff::default() };
         let has_explicit_backoff = level >= FeatureLevel::BACKOFF_FLOOR;
-        Self { backoff, has_explicit_backoff, ..Self::default() }
+        Self { backoff: Backoff::NEW_QUEUE_DEFAULT, has_explicit_backoff, ..Self::default() }
     }
 
     /// Whether an existing queue's settings match `requested`. A queue without a backoff also

@@ -64,12 +64,11 @@ pub enum RestoreCommand {
         #[n(1)]
         parts: u64,
         /// The data that keeps ids issued after this restore distinct from earlier ones. `None`
-        /// below the feature level [`RESTORE_ERAS`](crate::level::FeatureLevel::RESTORE_ERAS).
+        /// below feature level 8.
         #[n(2)]
         era: Option<NewEra>,
     },
-    /// Requests the next offset of each queue on a data shard ([`QueueEnds`]). Requires the feature
-    /// level [`RESTORE_ERAS`](crate::level::FeatureLevel::RESTORE_ERAS).
+    /// Requests the next offset of each queue on a data shard ([`QueueEnds`]).
     #[n(3)]
     QueueEnds {
         /// The backup being restored.
@@ -77,8 +76,7 @@ pub enum RestoreCommand {
         backup: BackupId,
     },
     /// Makes the shard a standby, or moves it on to a newer backup. The catalog decides, and the
-    /// data shards follow. This and the next two variants require the feature level
-    /// [`STANDBY`](crate::level::FeatureLevel::STANDBY).
+    /// data shards follow.
     #[n(4)]
     Follow {
         /// The backup to apply next.
@@ -116,8 +114,7 @@ pub enum RestoreCommand {
         #[n(0)]
         backup: BackupId,
     },
-    /// Before a restore, deletes a partition unless it was ever written to. Requires the feature
-    /// level [`RESTORE_AFTER_USE`](crate::level::FeatureLevel::RESTORE_AFTER_USE).
+    /// Before a restore, deletes a partition unless it was ever written to.
     #[n(7)]
     DiscardUnused {
         /// The backup to restore.
@@ -177,8 +174,7 @@ pub struct NewEra {
     /// The end of the [grace period](crate::grace); `None` below its feature level.
     #[n(2)]
     pub grace_until_ms: Option<i64>,
-    /// Whether the backup's leases use up no attempt. This field and the next require the feature
-    /// level [`RESTORED_LEASES`](crate::level::FeatureLevel::RESTORED_LEASES).
+    /// Whether the backup's leases use up no attempt.
     #[cbor(n(3), with = "crate::codec::unset", has_nil)]
     pub interrupts_leases: bool,
     /// Whether the data is current, because a planned switch has just fenced its cluster.

@@ -131,7 +131,7 @@ pub struct MirrorOf {
     /// Whether the topic has become an ordinary one. That is final.
     #[n(1)]
     pub is_promoted: bool,
-    /// Set by a promotion, from feature level `CUTOVERS`.
+    /// Set by a promotion, from feature level 10.
     #[n(2)]
     pub cutover: Option<Box<Cutover>>,
 }
@@ -415,23 +415,6 @@ impl Overrides {
                     &expected,
                 ));
             }
-        }
-        Ok(())
-    }
-
-    /// Checks that a cluster at `level` can have a topic with these settings. Call it before
-    /// proposing a command too: older releases would apply the command without the newer settings.
-    ///
-    /// # Errors
-    /// [`Rejection::InvalidArgument`] for the first setting that needs a higher level.
-    pub fn check_level(&self, level: FeatureLevel) -> Result<(), Rejection> {
-        if !self.kafka_configs.is_empty() {
-            level.require(FeatureLevel::KAFKA_ADMIN, "storing Kafka configs")?;
-        }
-        let policy = self.cleanup_policy.map(|it| (SettingName::CleanupPolicy, it.level()));
-        let set = SettingName::ALL.into_iter().filter(|name| self.is_set(*name));
-        for (name, needed) in policy.into_iter().chain(set.map(|name| (name, name.level()))) {
-            level.require(needed, format_args!("this value of {name}"))?;
         }
         Ok(())
     }

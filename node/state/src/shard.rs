@@ -41,16 +41,13 @@ pub enum Command {
     /// A command for a queue of a data shard.
     #[n(2)]
     Queue(#[n(0)] queue::Command),
-    /// A step of a restore from a backup, for any shard. Requires feature level
-    /// [`RESTORE`](crate::catalog::FeatureLevel::RESTORE).
+    /// A step of a restore from a backup, for any shard.
     #[n(3)]
     Restore(#[n(0)] RestoreCommand),
-    /// A command for a consumer group of a data shard. Requires feature level
-    /// [`GROUPS`](crate::catalog::FeatureLevel::GROUPS).
+    /// A command for a consumer group of a data shard.
     #[n(4)]
     Group(#[n(0)] group::Command),
-    /// Steps of transactions on a data shard. Requires feature level
-    /// [`TRANSACTIONS`](crate::catalog::FeatureLevel::TRANSACTIONS).
+    /// Steps of transactions on a data shard.
     #[n(5)]
     Transaction(#[n(0)] transaction::Command),
     /// A step of a planned switch, for any shard.

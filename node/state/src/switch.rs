@@ -8,8 +8,7 @@ use minicbor::{Decode, Encode};
 
 use crate::rejection::Rejection;
 
-/// A step of a switch. Each is idempotent, and requires the feature level
-/// [`PLANNED_SWITCH`](crate::catalog::FeatureLevel::PLANNED_SWITCH).
+/// A step of a switch. Each is idempotent.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum SwitchCommand {
     /// Advances the fence of one of the primary's shards.
@@ -19,8 +18,7 @@ pub enum SwitchCommand {
     #[n(1)]
     Decide(#[n(0)] Decision),
     /// Like `Fence`, for the catalog's first step, with the wall-clock time. The command's own time
-    /// stays ahead after a wrong clock, so it cannot be compared with another cluster's. Requires
-    /// the feature level [`RESTORED_LEASES`](crate::catalog::FeatureLevel::RESTORED_LEASES).
+    /// stays ahead after a wrong clock, so it cannot be compared with another cluster's.
     #[n(2)]
     Begin(#[n(0)] Fence, #[n(1)] i64),
 }
@@ -49,8 +47,7 @@ pub enum Phase {
     /// No shard accepts writes, so a backup whose catalog has this phase has all of them.
     #[n(1)]
     Fenced,
-    /// The standby is promoted, so the fence is permanent. Requires the feature level
-    /// [`RESTORED_LEASES`](crate::catalog::FeatureLevel::RESTORED_LEASES).
+    /// The standby is promoted, so the fence is permanent.
     #[n(4)]
     Finished,
     /// Some data shards may still refuse writes.

@@ -107,8 +107,7 @@ named! {
         Delete = 4 "delete",
         /// List and describe the resource. Implied by every other right on the resource.
         Describe = 5 "describe",
-        /// See contents without consuming them. Implied by `Read`, and denied with it. Requires
-        /// feature level [`BROWSING`](crate::catalog::FeatureLevel::BROWSING).
+        /// See contents without consuming them. Implied by `Read`, and denied with it.
         Browse = 6 "browse",
     }
 }
@@ -130,12 +129,9 @@ named! {
         Cluster = 5 "cluster",
         /// Users, roles and rules; the resource name is `access`.
         Access = 6 "access",
-        /// A Kafka transactional id or an idempotency key. Rules of this kind require feature level
-        /// [`TRANSACTIONS`](crate::catalog::FeatureLevel::TRANSACTIONS): older releases cannot
-        /// decode them.
+        /// A Kafka transactional id or an idempotency key.
         Transaction = 7 "transaction",
-        /// A subject of the schema registry. Rules of this kind require feature level
-        /// [`SCHEMAS`](crate::catalog::FeatureLevel::SCHEMAS).
+        /// A subject of the schema registry.
         Subject = 8 "subject",
     }
 }
@@ -436,7 +432,7 @@ pub struct User {
     /// Creation time, in milliseconds since the Unix epoch.
     #[n(6)]
     pub created_ms: i64,
-    /// Stored from [`FeatureLevel::LOCAL_USERS`], and in backups. See [`is_local`](Self::is_local).
+    /// Stored from feature level 11, and in backups. See [`is_local`](Self::is_local).
     #[n(7)]
     pub origin: Option<Origin>,
 }

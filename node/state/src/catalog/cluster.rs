@@ -47,8 +47,8 @@ pub struct Cluster {
     /// The current limits.
     #[n(5)]
     pub limits: Limits,
-    /// The history of the backup restores that led to this cluster. Recorded only at feature level
-    /// [`FeatureLevel::RESTORE_ERAS`] or higher.
+    /// The history of the backup restores that led to this cluster. Recorded from feature level 8
+    /// on.
     #[n(6)]
     pub lineage: Option<Lineage>,
     /// The number of data shards that this cluster was bootstrapped with; `None` until shards are
@@ -60,11 +60,11 @@ pub struct Cluster {
     #[n(8)]
     pub hashed_shard_count: Option<u32>,
     /// The point in time of this cluster's newest complete backup, in milliseconds since the Unix
-    /// epoch. Recorded only at feature level [`FeatureLevel::LAST_BACKUP`] or higher.
+    /// epoch. Recorded from feature level 8 on.
     #[n(9)]
     pub last_backup_ms: Option<i64>,
-    /// The autopilot's mode. `None` means off: the cluster was bootstrapped below feature level
-    /// [`FeatureLevel::AUTOPILOT`]. A restore does not change it.
+    /// The autopilot's mode. `None` means off: the cluster was bootstrapped below feature level 9.
+    /// A restore does not change it.
     #[n(10)]
     pub autopilot: Option<AutopilotMode>,
     /// The outages of replicas; `None` if there are none. A restore does not change them.
@@ -80,12 +80,11 @@ pub struct Cluster {
     #[n(14)]
     pub switch: Option<Decision>,
     /// The id of the first queue that an AMQP declaration can put under policies. Earlier ones are
-    /// from before [`FeatureLevel::OWNED_DEFINITIONS`], and an upgrade must not make them drop
-    /// messages.
+    /// from before feature level 10, and an upgrade must not make them drop messages.
     #[n(15)]
     pub adopts_from: Option<u64>,
-    /// The wall-clock time at which the last planned switch from or to this cluster began.
-    /// Recorded only at feature level [`FeatureLevel::RESTORED_LEASES`] or higher.
+    /// The wall-clock time at which the last planned switch from or to this cluster began. Recorded
+    /// from feature level 11 on.
     #[n(16)]
     pub fenced_ms: Option<i64>,
 }
@@ -118,8 +117,7 @@ impl Cluster {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct Limits {
     /// Maximum number of topics, including deleted ones whose data is not yet removed. From feature
-    /// level [`DRAINING`](FeatureLevel::DRAINING) on, deleted queues do not count toward the
-    /// cluster's limits.
+    /// level 8 on, deleted queues do not count toward the cluster's limits.
     #[n(0)]
     pub topics_max: u32,
     /// Maximum number of partitions per topic.

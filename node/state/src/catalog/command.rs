@@ -118,7 +118,7 @@ pub enum Command {
         /// The nodes that get one replica each. A node whose replica is lost gets a new one.
         #[cbor(n(2), with = "crate::codec::id")]
         nodes: Vec<NodeId>,
-        /// The reason for the move. Requires feature level [`AUTOPILOT`](FeatureLevel::AUTOPILOT).
+        /// The reason for the move.
         #[n(3)]
         reason: Option<MoveReason>,
     },
@@ -256,7 +256,7 @@ pub enum Command {
         queue: TopicId,
     },
     /// Sets and removes single labels of an exchange, so that concurrent changes of other labels
-    /// are kept. Requires feature level [`SNS_TOPICS`](FeatureLevel::SNS_TOPICS).
+    /// are kept.
     #[n(58)]
     LabelExchange {
         /// The exchange name.
@@ -272,8 +272,7 @@ pub enum Command {
         #[n(3)]
         expected: Option<Labels>,
     },
-    /// Records a complete backup, unless a newer one is recorded. Requires feature level
-    /// [`LAST_BACKUP`](FeatureLevel::LAST_BACKUP).
+    /// Records a complete backup, unless a newer one is recorded.
     #[n(62)]
     RecordBackup {
         /// The backup's point in time, in milliseconds since the Unix epoch.
@@ -290,16 +289,14 @@ pub enum Command {
         #[n(1)]
         label: String,
     },
-    /// Changes the schema registry. Requires feature level [`SCHEMAS`](FeatureLevel::SCHEMAS).
+    /// Changes the schema registry.
     #[n(42)]
     Schemas(#[n(0)] Box<SchemaCommand>),
-    /// Changes ACLs, SCRAM credentials or client quotas. Requires feature level
-    /// [`KAFKA_ADMIN`](FeatureLevel::KAFKA_ADMIN).
+    /// Changes ACLs, SCRAM credentials or client quotas.
     #[n(47)]
     Kafka(#[n(0)] Box<KafkaCommand>),
     /// Like [`CreateTopic`](Self::CreateTopic), but prefers some shards while they are not much
-    /// fuller than the others. Requires feature level
-    /// [`PREFERRED_SHARDS`](FeatureLevel::PREFERRED_SHARDS).
+    /// fuller than the others.
     #[n(59)]
     CreateTopicOn {
         /// The topic to create.
@@ -311,38 +308,33 @@ pub enum Command {
     },
     /// Adds data shards on the nodes with the fewest replicas. Each is
     /// [starting](crate::catalog::Catalog::is_starting) until its first
-    /// [`CommitPlacement`](Self::CommitPlacement). Requires feature level
-    /// [`ADD_SHARDS`](FeatureLevel::ADD_SHARDS).
+    /// [`CommitPlacement`](Self::CommitPlacement).
     #[n(60)]
     AddShards {
         /// The new number of data shards. If the cluster has at least as many, nothing changes.
         #[n(0)]
         total: u32,
-        /// Nodes that get replicas only if no other node can take them. Requires feature level
-        /// [`AUTOPILOT`](FeatureLevel::AUTOPILOT).
+        /// Nodes that get replicas only if no other node can take them.
         #[cbor(n(1), with = "crate::codec::id")]
         unavailable: Option<Vec<NodeId>>,
     },
     /// Records that the creation of this topic was refused, so that it is not created automatically
-    /// for a time. Requires feature level
-    /// [`KAFKA_TOPIC_SETTINGS`](FeatureLevel::KAFKA_TOPIC_SETTINGS).
+    /// for a time.
     #[n(70)]
     DelayAutoCreation(#[n(0)] String),
-    /// Sets the autopilot's mode. Requires feature level [`AUTOPILOT`](FeatureLevel::AUTOPILOT).
+    /// Sets the autopilot's mode.
     #[n(71)]
     SetAutopilot(#[n(0)] AutopilotMode),
-    /// A step of moving a partition. Requires feature level
-    /// [`PARTITION_MOVES`](FeatureLevel::PARTITION_MOVES).
+    /// A step of moving a partition.
     #[n(72)]
     Move(#[n(0)] super::MoveCommand),
-    /// Replaces the stored outages. Requires feature level
-    /// [`STORED_OUTAGES`](FeatureLevel::STORED_OUTAGES).
+    /// Replaces the stored outages.
     #[n(73)]
     RecordOutages(#[n(0)] Vec<super::Outage>),
-    /// Changes the grace period of one topic, or of all. Requires [`FeatureLevel::GRACE`].
+    /// Changes the grace period of one topic, or of all.
     #[n(77)]
     Grace(#[n(0)] Option<u64>, #[n(1)] crate::grace::GraceChange),
-    /// Replaces the filters of the named feed. Requires [`FeatureLevel::OWNED_DEFINITIONS`].
+    /// Replaces the filters of the named feed.
     #[n(78)]
     SetFeedFilter(#[n(0)] Box<super::FeedFilter>),
     /// Replaces the owner of the named feed. Requires [`FeatureLevel::FEED_OWNERS`].
@@ -392,11 +384,10 @@ pub struct AlterUser {
     #[n(6)]
     pub remove_key: Option<String>,
     /// Changes individual limits in the user's quota, so that concurrent changes to different
-    /// limits all take effect. If the user has no quota yet, `quota` is used instead. Requires
-    /// `FeatureLevel::QUOTA_CHANGES`.
+    /// limits all take effect. If the user has no quota yet, `quota` is used instead.
     #[n(7)]
     pub quota_change: Option<QuotaChange>,
-    /// Requires `FeatureLevel::LOCAL_USERS`.
+    /// The user's new origin.
     #[n(8)]
     pub origin: Option<super::Origin>,
 }
@@ -588,8 +579,7 @@ pub struct Bind {
     /// The source, destination and match criteria.
     #[n(0)]
     pub route: Route,
-    /// A filter that messages must also match. On a binding between two exchanges, it requires
-    /// `FeatureLevel::EXCHANGE_FILTERS`.
+    /// A filter that messages must also match.
     #[n(1)]
     pub filter: Option<FilterText>,
     /// Free-form labels. If not empty, they replace the labels of an existing identical binding.

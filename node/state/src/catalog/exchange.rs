@@ -135,8 +135,7 @@ pub enum Destination {
     /// The exchange with this name.
     #[n(1)]
     Exchange(#[n(0)] String),
-    /// The name of the deleted queue of an SNS subscription. Nothing is routed to it. Requires
-    /// feature level [`SNS_TOPICS`](FeatureLevel::SNS_TOPICS).
+    /// The name of the deleted queue of an SNS subscription. Nothing is routed to it.
     #[n(2)]
     Suspended(#[n(0)] String),
 }

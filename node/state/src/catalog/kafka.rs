@@ -124,8 +124,7 @@ pub enum KafkaCommand {
         #[n(1)]
         changes: Vec<RateChange>,
     },
-    /// Sets and deletes configs. Requires feature level
-    /// [`KAFKA_CONFIGS`](super::FeatureLevel::KAFKA_CONFIGS).
+    /// Sets and deletes configs.
     #[n(4)]
     AlterConfigs {
         /// The type of the resource.
@@ -138,8 +137,7 @@ pub enum KafkaCommand {
         #[n(2)]
         changes: ConfigChanges,
     },
-    /// Sets the order of a shard's replicas. Requires feature level
-    /// [`REPLICA_ORDER`](super::FeatureLevel::REPLICA_ORDER).
+    /// Sets the order of a shard's replicas.
     #[n(5)]
     OrderReplicas {
         /// The shard.

@@ -1,8 +1,8 @@
 //! Tells the cluster's own users from those that stand for an account of a token issuer.
 //!
-//! Rows from before [`FeatureLevel::LOCAL_USERS`] have no [`Origin`], and a password marks their
-//! local users. Backups omit passwords, so the origin is derived before they do, and stored when
-//! the level is raised.
+//! Rows from before feature level 11 have no [`Origin`], and a password marks their local users.
+//! Backups omit passwords, so the origin is derived before they do, and stored when the level is
+//! raised.
 
 use std::sync::Arc;
 

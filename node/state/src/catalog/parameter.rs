@@ -45,12 +45,11 @@ pub enum Component {
     #[n(6)]
     Global = 6,
     /// The owner of an object that a file of definitions declares. It is stored under the virtual
-    /// host `/`, and requires [`OWNED_DEFINITIONS`](super::FeatureLevel::OWNED_DEFINITIONS).
+    /// host `/`.
     #[n(7)]
     Owner = 7,
     /// A RabbitMQ topic permission that restricts nothing. The key's `name` is `EXCHANGE:USER`,
-    /// with colons escaped in the exchange. Deleted with the user. This and the next one require
-    /// [`RABBITMQ_RESOURCES`](super::FeatureLevel::RABBITMQ_RESOURCES).
+    /// with colons escaped in the exchange. Deleted with the user.
     #[n(8)]
     TopicPermission = 8,
     /// Fields of a user that only RabbitMQ's management API shows. They are stored under the

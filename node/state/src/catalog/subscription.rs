@@ -69,8 +69,7 @@ pub struct Subscription {
     pub feed: Option<Box<Feed>>,
 }
 
-/// The properties that make a durable subscription a feed. Requires the feature level
-/// [`EVENTS`](crate::catalog::FeatureLevel::EVENTS).
+/// The properties that make a durable subscription a feed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Feed {
     /// The name of the queue that records are copied to. It may have been deleted.
@@ -92,8 +91,7 @@ pub struct Feed {
     /// If set, the feed copies only from topics that this user may read.
     #[n(5)]
     pub owner: Option<FeedOwner>,
-    /// If set, the feed copies only this partition, for a share group. Requires the feature level
-    /// [`SHARE_GROUPS`](crate::catalog::FeatureLevel::SHARE_GROUPS).
+    /// If set, the feed copies only this partition, for a share group.
     #[n(6)]
     pub share: Option<SharePartition>,
 }
@@ -150,7 +148,8 @@ pub struct FeedOwner {
     /// The user's name.
     #[n(0)]
     pub user: String,
-    /// The roles that the user's token granted at that time, which are not stored anywhere else.
+    /// The roles of the user's token at that time, which are not stored anywhere else. Except for
+    /// `administrator`, new feeds record them as deny-only: their rules deny, but grant nothing.
     #[n(1)]
     pub roles: Vec<String>,
     /// The creation time of a stored user, which distinguishes it from a later one of that name.

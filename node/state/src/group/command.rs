@@ -51,7 +51,7 @@ pub enum Command {
         version: u64,
     },
     /// Deletes an unused group like [`Command::Delete`], unless it has pending offsets or a
-    /// checkpoint, or has committed since it was found unused. Needs feature level 8.
+    /// checkpoint, or has committed since it was found unused.
     #[n(4)]
     Expire {
         /// The group's name.
@@ -65,8 +65,7 @@ pub enum Command {
         used_ms: i64,
     },
     /// Stores offsets that were read from the source of a mirror, except where the group has
-    /// committed one itself or has a newer copy. The group must exist, in any version. Needs the
-    /// feature level [`MIRRORS`](crate::level::FeatureLevel::MIRRORS).
+    /// committed one itself or has a newer copy. The group must exist, in any version.
     #[n(5)]
     Copy {
         /// The group's name.

@@ -125,7 +125,7 @@ pub enum Command {
     },
     /// Like [`Command::DeletePartition`], but a queue that is still moving messages to other queues
     /// [is kept](super::Phase::Draining) until it has finished. The caller then repeats the
-    /// command. Requires the feature level [`DRAINING`](FeatureLevel::DRAINING).
+    /// command.
     #[n(10)]
     DrainPartition {
         /// The partition to delete.
@@ -137,7 +137,6 @@ pub enum Command {
     },
     /// Like [`Command::Append`], but also carries the wall-clock time, for when it differs from the
     /// cluster's monotonic clock. A record's timestamp is accepted if it is valid by either clock.
-    /// Requires the feature level [`WALL_TIME`](FeatureLevel::WALL_TIME).
     #[n(13)]
     AppendAt {
         /// The batch to append.
@@ -149,8 +148,7 @@ pub enum Command {
         wall_ms: i64,
     },
     /// Like [`Command::Append`], but accepts any sequence from a producer for which the partition
-    /// has no state. The proposer must know that the batch overtakes no other. Requires the feature
-    /// level [`RESUMING_PRODUCERS`](FeatureLevel::RESUMING_PRODUCERS).
+    /// has no state. The proposer must know that the batch overtakes no other.
     #[n(19)]
     AppendResuming {
         /// The batch to append.
@@ -162,7 +160,6 @@ pub enum Command {
     },
     /// Removes the rows that mark partitions as deleted, for ids less than `below`. From then on,
     /// the shard rejects creating any partition with such an id. Replies like [`Command::Expire`].
-    /// Requires the feature level [`DELETED_CLEANUP`](FeatureLevel::DELETED_CLEANUP).
     #[n(11)]
     RemoveMarkers {
         /// Partitions with a lower id can no longer be created on this shard. The proposer must
@@ -175,16 +172,14 @@ pub enum Command {
         limit: u32,
     },
     /// Removes the rows that a queue keeps to detect duplicate messages from other queues, after
-    /// those queues are gone. Replies like [`Command::Expire`]. Requires the feature level
-    /// [`DELETED_CLEANUP`](FeatureLevel::DELETED_CLEANUP).
+    /// those queues are gone. Replies like [`Command::Expire`].
     #[n(12)]
     RemoveOrigins(#[n(0)] Vec<OriginRow>),
     /// Removes batches of a compacted log, or replaces them with some of their records. Changes
     /// nothing unless the cleanup policy compacts, every batch still has the expected record count
     /// and is below the [compactable end](crate::partition::PartitionState::compactable_end), and
     /// the log's last record stays. Removing an abort marker removes its aborted range, so the
-    /// proposer must remove the transaction's batches first. Requires the feature level
-    /// [`COMPACTION`](FeatureLevel::COMPACTION).
+    /// proposer must remove the transaction's batches first.
     #[n(14)]
     Rewrite {
         /// The partition to compact.
@@ -197,7 +192,6 @@ pub enum Command {
     },
     /// Records that a compaction sweep has applied all its [`Command::Rewrite`]s. Changes nothing
     /// if the cleanup policy does not compact, or an earlier sweep ended at a higher offset.
-    /// Requires the feature level [`COMPACTION`](FeatureLevel::COMPACTION).
     #[n(15)]
     FinishSweep {
         /// The compacted partition.
@@ -213,28 +207,24 @@ pub enum Command {
         /// The oldest tombstone that remains below `end`.
         #[cbor(n(3), with = "crate::codec::id")]
         first_tombstone: Option<Offset>,
-        /// The expired tombstones that the sweep removed. Requires the feature level
-        /// [`AWAITED_RECORDS`](FeatureLevel::AWAITED_RECORDS).
+        /// The expired tombstones that the sweep removed.
         #[n(4)]
         removed: Option<RemovedTombstones>,
     },
     /// Updates the index for lookups by key. Changes nothing unless the index has the expected
-    /// progress. Replies like [`Command::Rewrite`]. Requires the feature level
-    /// [`EVENTS`](FeatureLevel::EVENTS).
+    /// progress. Replies like [`Command::Rewrite`].
     #[n(18)]
     IndexLookups(#[n(0)] IndexLookups),
-    /// Appends a batch to an event store, and indexes its events. Requires the feature level
-    /// [`EVENTS`](FeatureLevel::EVENTS).
+    /// Appends a batch to an event store, and indexes its events.
     #[n(16)]
     AppendEvents(#[n(0)] AppendEvents),
     /// Removes hidden events and expired event ids from an event store. Replies like
-    /// [`Command::Rewrite`]. Requires the feature level [`EVENTS`](FeatureLevel::EVENTS).
+    /// [`Command::Rewrite`].
     #[n(17)]
     CleanEvents(#[n(0)] CleanEvents),
     /// Gives up a batch whose payload has no intact copy. A topic gets a gap. Other rows refer to
     /// the records of a queue or an event store, so there the entry's first payload replaces them;
-    /// it must have records at the same offsets. Replies like [`Command::Rewrite`]. Requires the
-    /// feature level [`LOST_BATCHES`](FeatureLevel::LOST_BATCHES).
+    /// it must have records at the same offsets. Replies like [`Command::Rewrite`].
     #[n(20)]
     SkipBatch {
         /// The batch's partition.
@@ -249,11 +239,9 @@ pub enum Command {
     },
     /// Replaces a batch with the entry's first payload, in which its deleted records are empty.
     /// Changes nothing unless exactly those records are deleted. Replies like [`Command::Rewrite`].
-    /// Requires the feature level [`ERASED_RECORDS`](FeatureLevel::ERASED_RECORDS).
     #[n(21)]
     EraseRecords(#[n(0)] EraseRecords),
-    /// A step of moving a partition to another shard. Requires the feature level
-    /// [`PARTITION_MOVES`](FeatureLevel::PARTITION_MOVES).
+    /// A step of moving a partition to another shard.
     #[n(22)]
     Move {
         /// The moving partition.
@@ -284,7 +272,7 @@ pub enum Command {
         #[n(3)]
         moves: u64,
     },
-    /// Appends to a mirror. Requires the feature level [`MIRRORS`](FeatureLevel::MIRRORS).
+    /// Appends to a mirror.
     #[n(24)]
     AppendMirrored(#[n(0)] AppendMirrored),
 }
@@ -356,8 +344,7 @@ pub struct CommitPosition {
     /// Whether the partition is newer than the subscription, which then expects all of its records.
     #[cbor(n(5), with = "crate::codec::unset", has_nil)]
     pub is_newer: bool,
-    /// The offsets that the reader has found deleted; `None` if it does not tell. Requires the
-    /// feature level `AWAITED_RECORDS`.
+    /// The offsets that the reader has found deleted; `None` if it does not tell.
     #[n(6)]
     pub skipped: Option<ExpiredRange>,
 }

@@ -90,8 +90,8 @@ pub struct Incoming {
 /// A step of a move. Each can be repeated.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum Step {
-    /// Source: starts an attempt to copy the partition, or undoes `Quiesce`. From
-    /// [`FeatureLevel::RESUMABLE_MOVES`], it also accepts a sealed partition, which stays sealed.
+    /// Source: starts an attempt to copy the partition, or undoes `Quiesce`. From feature level 10,
+    /// it also accepts a sealed partition, which stays sealed.
     #[n(0)]
     Begin,
     /// Target: starts the attempt, and removes the rows of earlier ones. Replies like a deletion,

@@ -166,8 +166,8 @@ pub struct PartitionState {
     #[cbor(n(19), with = "crate::codec::unset", has_nil)]
     pub grace_end: u64,
     /// The offset after the last record that retention has deleted. A reader below it has missed
-    /// records. Unlike the log start, it does not pass markers or, from the feature level
-    /// `AWAITED_RECORDS`, aborted records. Nor does it follow a client's deletion.
+    /// records. Unlike the log start, it does not pass markers or, from feature level 11, aborted
+    /// records. Nor does it follow a client's deletion.
     #[cbor(n(20), with = "crate::codec::unset", has_nil)]
     pub expired_to: u64,
     /// When `expired_to` last advanced, in milliseconds since 1970; 0 if that is unknown.

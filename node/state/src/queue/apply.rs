@@ -5,18 +5,15 @@ mod acquire;
 mod consumers;
 mod deduplication;
 mod delivery_end;
-mod divert;
+pub(crate) mod divert;
 mod enqueue;
 mod expiry;
 mod grace;
 mod keep;
-mod legacy_bytes;
-mod legacy_retention;
 mod limits;
-mod migrate;
 mod overflow;
 mod park;
-mod purge;
+pub(crate) mod purge;
 mod redrive;
 mod remove;
 mod settle;
@@ -135,14 +132,14 @@ fn check_list_len(field: &str, count: u64) -> Result<(), Rejection> {
 
 /// The working context while one command changes a queue: the queue's state, its partition, and
 /// access to storage.
-struct QueueUpdate<'a> {
-    queue: &'a mut Queue,
-    partition: &'a mut PartitionState,
-    settings: Arc<QueueSettings>,
-    ctx: QueueContext<'a>,
+pub(crate) struct QueueUpdate<'a> {
+    pub(crate) queue: &'a mut Queue,
+    pub(crate) partition: &'a mut PartitionState,
+    pub(crate) settings: Arc<QueueSettings>,
+    pub(crate) ctx: QueueContext<'a>,
     /// For each record batch, by base offset, the number of settled (for example acknowledged)
     /// messages not yet recorded in storage. `None` if they are recorded immediately.
-    settle_counts: Option<BTreeMap<Offset, u32>>,
+    pub(crate) settle_counts: Option<BTreeMap<Offset, u32>>,
     /// A cache of the record batches that this command has read, by base offset. It keeps all of
     /// them while `settle_counts` is set, and otherwise only the last one.
     loaded: BTreeMap<Offset, Batch>,
@@ -156,7 +153,7 @@ struct QueueUpdate<'a> {
 }
 
 impl<'a> QueueUpdate<'a> {
-    fn of(
+    pub(crate) fn of(
         machine: &'a mut Machine<'_>,
         context: Context<'a>,
         id: PartitionId,
@@ -210,7 +207,7 @@ impl<'a> QueueUpdate<'a> {
         self
     }
 
-    fn flush_settlements(&mut self) -> Result<(), Error> {
+    pub(crate) fn flush_settlements(&mut self) -> Result<(), Error> {
         for (base, messages) in self.settle_counts.take().unwrap_or_default() {
             batches::settle(&mut self.ctx, self.partition, &self.loaded[&base], messages)?;
         }
@@ -218,7 +215,7 @@ impl<'a> QueueUpdate<'a> {
     }
 
     /// Returns at most `limit` batches that begin at or after `from`.
-    fn batches_from(&mut self, from: Offset, limit: usize) -> Result<Vec<Batch>, Error> {
+    pub(crate) fn batches_from(&mut self, from: Offset, limit: usize) -> Result<Vec<Batch>, Error> {
         self.queue.scan_batches(&mut self.ctx, self.partition, from, limit)
     }
 
@@ -256,7 +253,7 @@ impl<'a> QueueUpdate<'a> {
     }
 
     /// Writes the queue's state to storage, and also its partition's state if that has changed.
-    fn finish(mut self) {
+    pub(crate) fn finish(mut self) {
         self.flush_tracking();
         self.finish_kept();
         self.select_active(std::iter::empty());

@@ -57,7 +57,7 @@ pub(super) fn settle(
 }
 
 /// Returns the number of settled messages in a stored batch.
-pub(super) fn settled_count(ctx: &mut QueueContext<'_>, base: Offset) -> Result<u32, Error> {
+pub(crate) fn settled_count(ctx: &mut QueueContext<'_>, base: Offset) -> Result<u32, Error> {
     let row = ctx.get(&keys::settled(ctx.space, ctx.id, base))?;
     row.map_or(Ok(0), |row| Deletions::decode(ctx.space, &row).map(|settled| settled.count))
 }

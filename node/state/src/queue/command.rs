@@ -58,8 +58,7 @@ pub enum Command {
         #[n(1)]
         limit: u32,
         /// If set, no receive waits for the messages below this offset, so those with a time to
-        /// live of 0 expire now. Requires the feature level
-        /// [`STORED_CONSUMERS`](crate::level::FeatureLevel::STORED_CONSUMERS).
+        /// live of 0 expire now.
         #[n(2)]
         unattended_to: Option<u64>,
     },
@@ -142,13 +141,11 @@ pub enum Command {
         redrive: u64,
     },
     /// Keeps messages for a later retry when their target queues do not accept them, so that they
-    /// do not block other messages that are being moved. Requires the feature level
-    /// [`PARKING`](crate::level::FeatureLevel::PARKING).
+    /// do not block other messages that are being moved.
     #[n(10)]
     Park(#[n(0)] Park),
     /// Returns the leases that an earlier [`Acquire`] granted, for a consumer that lost the
-    /// response. This variant and all later ones require the feature level
-    /// [`SQS_AMQP`](crate::level::FeatureLevel::SQS_AMQP).
+    /// response.
     #[n(11)]
     Reacquire {
         /// The queue to receive from.
@@ -170,8 +167,7 @@ pub enum Command {
     #[n(13)]
     Spill(#[n(0)] Enqueue),
     /// Records how many messages the queue's waiting consumers can accept right now; see
-    /// [`super::Demand`]. Requires the feature level
-    /// [`MESSAGE_LIMITS`](crate::level::FeatureLevel::MESSAGE_LIMITS).
+    /// [`super::Demand`].
     #[n(14)]
     SetDemand {
         /// The queue that the consumers wait on.
@@ -181,8 +177,7 @@ pub enum Command {
         #[n(1)]
         messages: u64,
     },
-    /// Removes available, scheduled and leased messages, and counts them as purged. Requires the
-    /// feature level [`MESSAGE_DELETION`](crate::level::FeatureLevel::MESSAGE_DELETION).
+    /// Removes available, scheduled and leased messages, and counts them as purged.
     #[n(15)]
     Remove {
         /// The queue that holds the messages.
@@ -192,8 +187,7 @@ pub enum Command {
         #[cbor(n(1), with = "crate::codec::id")]
         offsets: Vec<Offset>,
     },
-    /// Changes a queue's consumers. Requires the feature level
-    /// [`STORED_CONSUMERS`](crate::level::FeatureLevel::STORED_CONSUMERS).
+    /// Changes a queue's consumers.
     #[n(16)]
     Consumers {
         /// The consumers' queue.
@@ -205,8 +199,7 @@ pub enum Command {
     },
     /// Ends the leases of messages whose records cannot be read, and schedules them, so that they
     /// do not hold back other messages. The leases do not count as attempts. Replies like
-    /// [`Command::Settle`]. Requires the feature level
-    /// [`LOST_BATCHES`](crate::level::FeatureLevel::LOST_BATCHES).
+    /// [`Command::Settle`].
     #[n(21)]
     Postpone {
         /// The queue that holds the messages.
@@ -328,8 +321,7 @@ pub struct Enqueue {
     #[n(4)]
     pub origin: Option<Origin>,
     /// The size of each message, as counted toward the queue's `bytes_max`. If empty, each message
-    /// counts as an equal part of the batch. Ignored before the feature level
-    /// [`MESSAGE_LIMITS`](crate::level::FeatureLevel::MESSAGE_LIMITS).
+    /// counts as an equal part of the batch. Ignored before feature level 8.
     #[cbor(n(5), with = "crate::codec::unset", has_nil)]
     pub sizes: Vec<u32>,
     /// The other ids of the messages, and their source. Set only for a tracked queue.
@@ -365,8 +357,7 @@ pub struct Attributes {
     /// Time to live from the append time. If `expires_at_ms` is also set, the earlier one applies.
     #[n(7)]
     pub time_to_live_ms: Option<i64>,
-    /// Whether the queue's time to live starts when the message's delay ends. Requires the feature
-    /// level [`TTL_AFTER_DELAY`](crate::level::FeatureLevel::TTL_AFTER_DELAY).
+    /// Whether the queue's time to live starts when the message's delay ends.
     #[cbor(n(8), with = "crate::codec::unset", has_nil)]
     pub ttl_after_delay: bool,
     /// See [`Message::is_restored`](super::Message::is_restored).
@@ -393,8 +384,7 @@ pub struct Origin {
     #[n(3)]
     pub gapped: Option<SparseRange>,
     /// Whether a redrive moves the messages. A full queue then rejects them under every overflow
-    /// policy. Requires the feature level
-    /// [`REDRIVE_WAITS`](crate::level::FeatureLevel::REDRIVE_WAITS).
+    /// policy.
     #[cbor(n(4), with = "crate::codec::unset", has_nil)]
     pub is_redrive: bool,
 }
@@ -439,7 +429,7 @@ pub enum DropReason {
     /// queue [keeps](super::Kept) them instead.
     #[n(0)]
     Unroutable,
-    /// The queue was purged. Requires the feature level `PURGE_DEAD_LETTERS`.
+    /// The queue was purged.
     #[n(1)]
     Purged,
 }

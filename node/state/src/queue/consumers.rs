@@ -1,5 +1,4 @@
-//! The stored consumers of a queue, and the commands that change them. Requires the feature level
-//! [`STORED_CONSUMERS`](crate::level::FeatureLevel::STORED_CONSUMERS).
+//! The stored consumers of a queue, and the commands that change them.
 //!
 //! A *connected* consumer is a stream or an AMQP consumer, and belongs to the process that serves
 //! its connection. A *polling* consumer only sends receive requests with its id. Each has a key

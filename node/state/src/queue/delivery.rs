@@ -61,7 +61,7 @@ pub enum DeliveryState {
 
 /// The row of a message that is leased or awaiting redelivery.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
-pub(super) struct DeliveryRow {
+pub(crate) struct DeliveryRow {
     #[n(0)]
     pub message: Message,
     /// The base offset of the message's record batch.
@@ -77,13 +77,12 @@ pub(super) struct DeliveryRow {
     /// lease does not expire, and nothing else may end it.
     #[cbor(n(4), with = "crate::codec::unset", has_nil)]
     pub is_pinned: bool,
-    /// The start of the lease, unless it is the message's first. Requires the feature level
-    /// [`TRACKING`](crate::level::FeatureLevel::TRACKING).
+    /// The start of the lease, unless it is the message's first.
     #[n(5)]
     pub redelivered_ms: Option<i64>,
     /// Set while a FIFO message awaits redelivery after a delivery to an SQS client.
     #[cbor(n(6), with = "crate::codec::unset", has_nil)]
-    pub turn: Turn,
+    pub(super) turn: Turn,
     /// The key of the consumer that holds the lease, or 0.
     #[cbor(n(7), with = "crate::codec::unset", has_nil)]
     pub consumer: u64,

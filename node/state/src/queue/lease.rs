@@ -24,9 +24,8 @@ pub struct Acquire {
     /// equally among all of them.
     #[cbor(n(4), with = "crate::codec::unset", has_nil)]
     pub peers: u32,
-    /// Whether the rules of SQS apply, from the feature level
-    /// [`SQS_RECEIVES`](crate::level::FeatureLevel::SQS_RECEIVES) on. In a FIFO queue, the request
-    /// takes all it can of one group before the next. See also
+    /// Whether the rules of SQS apply, from feature level 8 on. In a FIFO queue, the request takes
+    /// all it can of one group before the next. See also
     /// [`Message::is_sqs_delivery`](crate::queue::Message::is_sqs_delivery).
     #[cbor(n(5), with = "crate::codec::unset", has_nil)]
     pub is_sqs: bool,
@@ -40,7 +39,7 @@ pub struct Acquire {
     #[cbor(n(8), with = "crate::codec::unset", has_nil)]
     pub interleaves: bool,
     /// See [`Message::is_renewed_delivery`](crate::queue::Message::is_renewed_delivery). Ignored
-    /// below [`INTERRUPTED_CONSUMERS`](crate::level::FeatureLevel::INTERRUPTED_CONSUMERS).
+    /// below feature level 11.
     #[cbor(n(9), with = "crate::codec::unset", has_nil)]
     pub is_renewed: bool,
 }
@@ -136,12 +135,11 @@ pub enum Action {
     #[n(5)]
     Delete,
     /// Drops a message that is not leased, because it is no longer needed. The lease number is
-    /// ignored. Requires the feature level [`PARKING`](crate::level::FeatureLevel::PARKING).
+    /// ignored.
     #[n(6)]
     Withdraw,
     /// Extends or releases a lease, like SQS's `ChangeMessageVisibility`. Except in a FIFO queue,
-    /// it also applies to a later lease of the message, if an SQS client holds it. Requires the
-    /// feature level [`SQS_RECEIVES`](crate::level::FeatureLevel::SQS_RECEIVES).
+    /// it also applies to a later lease of the message, if an SQS client holds it.
     #[n(7)]
     ChangeVisibility {
         /// Milliseconds from now until the lease expires; 0 releases the message.
@@ -150,7 +148,6 @@ pub enum Action {
     },
     /// Like [`Action::Return`], for a receive that ended without a response. It has no effect on a
     /// lease that a retry has reacquired, because the retry may have delivered the message.
-    /// Requires the level [`REACQUIRED_LEASES`](crate::level::FeatureLevel::REACQUIRED_LEASES).
     #[n(8)]
     Abandon,
     /// Like [`Action::Reject`], but drops the message if there is no dead-letter queue, as RabbitMQ

@@ -46,7 +46,7 @@ pub(crate) struct PendingRows(pub(super) BatchIndex);
 
 /// The in-memory state of one queue.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Queue {
+pub(crate) struct Queue {
     pub state: QueueState,
     pub deliveries: BTreeMap<Offset, DeliveryRow>,
     /// The in-flight messages that have a row of their own, instead of being stored in a page.
@@ -68,7 +68,7 @@ pub(super) struct Queue {
     /// redelivered now.
     pub redeliverable_heads: BTreeSet<Offset>,
     /// The same messages, in the order in which SQS receives take them.
-    pub redelivery_turns: BTreeSet<(Turn, Offset)>,
+    pub(super) redelivery_turns: BTreeSet<(Turn, Offset)>,
     /// Message groups with skipped messages that can now be delivered, keyed by the offset of the
     /// first such message.
     pub resume_points: BTreeMap<Offset, u64>,
@@ -78,16 +78,16 @@ pub(super) struct Queue {
     /// entry is (the group's messages in flight, offset of its next message).
     pub skipped_groups: BTreeSet<(usize, Offset)>,
     /// Cached start keys for scans of the queue's rows, so that scans skip ranges of deleted rows.
-    pub bounds: ScanBounds,
+    pub(super) bounds: ScanBounds,
     /// The ids of the redrives (moves of dead letters) that the queue keeps in its history.
     pub redrives: BTreeSet<u64>,
     /// The id of the redrive (a move of dead letters out of this queue) that is running, if any.
     pub active_redrive: Option<u64>,
-    pub consumers: ConsumerTable,
+    pub(super) consumers: ConsumerTable,
 }
 
 /// The context in which one queue command is applied, such as its time and its access to rows.
-pub(super) struct QueueContext<'a> {
+pub(crate) struct QueueContext<'a> {
     pub space: Space,
     pub id: PartitionId,
     pub view: &'a dyn View,
@@ -95,13 +95,13 @@ pub(super) struct QueueContext<'a> {
     /// The shard's feature level.
     pub level: FeatureLevel,
     pub batch: &'a mut WriteBatch,
-    pub pending: &'a mut BatchIndex,
+    pub(super) pending: &'a mut BatchIndex,
     pub effects: &'a mut Vec<Effect>,
 }
 
 impl QueueContext<'_> {
-    /// Whether the shard's feature level is below [`FeatureLevel::QUEUE_SETTINGS`]. If so, commands
-    /// must behave exactly as in older releases, which other replicas may still run.
+    /// Whether the shard's feature level is below 3. If so, commands must behave
+    /// exactly as in older releases, which other replicas may still run.
     pub(super) fn is_legacy(&self) -> bool {
         self.level < FeatureLevel::QUEUE_SETTINGS
     }
@@ -116,7 +116,7 @@ impl QueueContext<'_> {
         self.pending.get(self.view, self.batch, key)
     }
 
-    pub(super) fn scan(&mut self, range: KeyRange, rows: usize) -> Result<Vec<Row>, Error> {
+    pub(crate) fn scan(&mut self, range: KeyRange, rows: usize) -> Result<Vec<Row>, Error> {
         if range.start >= range.end {
             return Ok(Vec::new());
         }
@@ -127,7 +127,7 @@ impl QueueContext<'_> {
         Ok(self.scan(range, 1)?.pop())
     }
 
-    pub(super) fn last(&mut self, range: &KeyRange) -> Result<Option<Row>, Error> {
+    pub(crate) fn last(&mut self, range: &KeyRange) -> Result<Option<Row>, Error> {
         self.pending.last(self.view, self.batch, range)
     }
 

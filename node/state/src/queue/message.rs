@@ -80,7 +80,7 @@ pub struct Message {
 
 /// The priority class (255 minus the priority) of messages without a priority. They are delivered
 /// last.
-pub(super) const LAST_CLASS: u8 = 255;
+pub(crate) const LAST_CLASS: u8 = 255;
 
 impl Message {
     /// Returns the expiry time without a timer for the queue's time to live.
@@ -116,7 +116,7 @@ impl Message {
 /// The delivery state of a message that has its own row: for example delayed, deliverable, or being
 /// moved to another queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
-pub(super) enum Location {
+pub(crate) enum Location {
     /// The message is delivered in offset order, within the queue or its FIFO group.
     #[n(0)]
     InOrder {
@@ -163,7 +163,7 @@ pub(super) enum Location {
 /// The stored state of a message that is not leased. Only messages with attributes, or that are
 /// delivered out of offset order, need such a row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
-pub(super) struct MessageRow {
+pub(crate) struct MessageRow {
     #[n(0)]
     pub message: Message,
     #[n(1)]
@@ -175,7 +175,7 @@ impl MessageRow {
         codec::encode(VERSION, self)
     }
 
-    pub(super) fn decode(shard: ShardId, row: &[u8]) -> Result<Self, Error> {
+    pub(crate) fn decode(shard: ShardId, row: &[u8]) -> Result<Self, Error> {
         codec::decode(VERSION, row)
             .map_err(|error| Error::corrupt_row(shard, "message", error.to_string()))
     }

@@ -1,8 +1,8 @@
 //! Stores in-flight messages in pages: one row for every [`PAGE_OFFSETS`] consecutive offsets.
 //!
 //! Messages are mostly leased and acknowledged in offset order, so a command writes one row for
-//! many of them. A page has the key of its first offset. Below [`FeatureLevel::DELIVERY_PAGES`],
-//! each message has its own row, which is merged into its page when that page first changes.
+//! many of them. A page has the key of its first offset. Below feature level 9, each message has
+//! its own row, which is merged into its page when that page first changes.
 
 use bytes::Bytes;
 use kontiki_storage::id::{Offset, PartitionId, ShardId};

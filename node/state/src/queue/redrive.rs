@@ -49,13 +49,10 @@ pub struct RedriveSpec {
     /// Names of headers to remove from moved messages.
     #[n(6)]
     pub remove_headers: Vec<String>,
-    /// Moves only messages below this offset. Requires the feature level
-    /// [`REDRIVE_WAITS`](crate::level::FeatureLevel::REDRIVE_WAITS).
+    /// Moves only messages below this offset.
     #[n(7)]
     pub before: Option<u64>,
     /// The filter decodes with the schemas that this user may read; `None`: it sees stored bytes.
-    /// Requires the feature level
-    /// [`DECODING_FILTERS`](crate::level::FeatureLevel::DECODING_FILTERS).
     #[n(8)]
     pub user: Option<Box<RedriveUser>>,
     /// Whether messages that are not available are selected too. Scheduled ones then move with
@@ -202,8 +199,7 @@ pub struct RedriveTask {
     #[n(10)]
     pub total: Option<u64>,
     /// The part of `progress.moved` that has not reached its target. The redrive stays active until
-    /// this is 0, unless it fails. `None` if it started below the feature level
-    /// [`REDRIVE_WAITS`](crate::level::FeatureLevel::REDRIVE_WAITS).
+    /// this is 0, unless it fails. `None` if it started below feature level 9.
     #[n(11)]
     pub in_transfer: Option<u64>,
     /// Whether the queue had [kept](super::Kept) messages when the redrive started.

@@ -57,7 +57,7 @@ pub(super) struct MessageSearch {
 /// A message that was taken out of the queue's rows and indexes. The caller must lease, requeue or
 /// settle it.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Detached {
+pub(crate) struct Detached {
     pub offset: Offset,
     pub message: Message,
     /// The base offset of the message's batch, if known.

@@ -112,15 +112,13 @@ pub struct QueueState {
     /// Messages below this offset were purged, so their deduplication ids no longer count.
     #[cbor(n(27), with = "crate::codec::unset", has_nil)]
     pub deduplicate_from: u64,
-    /// Total size of the unsettled messages, excluding those being moved to another queue. This
-    /// field and the following ones require feature level
-    /// [`MESSAGE_LIMITS`](crate::level::FeatureLevel::MESSAGE_LIMITS).
+    /// Total size of the unsettled messages, excluding those being moved to another queue.
     #[cbor(n(28), with = "crate::codec::unset", has_nil)]
     pub bytes: u64,
     /// The part of `bytes` that is leased.
     #[cbor(n(29), with = "crate::codec::unset", has_nil)]
     pub leased_bytes: u64,
-    /// The size assumed for each message stored before the feature level `MESSAGE_LIMITS`.
+    /// The size assumed for each message stored before feature level 8.
     #[cbor(n(30), with = "crate::codec::unset", has_nil)]
     pub estimated_size: u64,
     /// The number of messages that waiting consumers can accept immediately. Set only if such
@@ -151,13 +149,12 @@ pub struct QueueState {
     /// The messages that the queue held when a client's declaration lowered its limits.
     #[n(38)]
     pub spared: Option<Spared>,
-    /// The offset of the first message that was stored at the feature level
-    /// [`QUALIFIED_IDS`](FeatureLevel::QUALIFIED_IDS). Earlier ones keep their webhook ids.
+    /// The offset of the first message that was stored at feature level 11. Earlier ones keep their
+    /// webhook ids.
     #[n(39)]
     pub qualified_from: Option<u64>,
     /// Leases with lower numbers were granted before a restore, or before a fence was lifted. Their
-    /// consumers could not settle them, so they use up no attempt. Requires the feature level
-    /// [`RESTORED_LEASES`](FeatureLevel::RESTORED_LEASES).
+    /// consumers could not settle them, so they use up no attempt.
     #[cbor(n(40), with = "crate::codec::unset", has_nil)]
     pub interrupted_below: u64,
     /// A range of offsets, without its end, in which a message without a row or a delivery is
@@ -286,8 +283,8 @@ pub struct Totals {
     /// Deliveries that were released without a failure.
     #[cbor(n(9), skip_if = "is_zero")]
     pub released: u64,
-    /// Sum of the times from a message's last delivery to its acknowledgement. Counted from the
-    /// feature level [`TRACKING`](crate::level::FeatureLevel::TRACKING) on.
+    /// Sum of the times from a message's last delivery to its acknowledgement. Counted from feature
+    /// level 8 on.
     #[cbor(n(10), with = "crate::codec::unset", has_nil)]
     pub processing_ms: u64,
     /// Number of acknowledgements in `processing_ms`.
@@ -407,7 +404,7 @@ impl QueueState {
     }
 
     /// Schedules the queue's timer for no later than `time_ms`.
-    pub(super) fn wake_at(&mut self, time_ms: i64) {
+    pub(crate) fn wake_at(&mut self, time_ms: i64) {
         self.due_ms = Some(self.due_ms.map_or(time_ms, |known| known.min(time_ms)));
     }
 

@@ -8,8 +8,6 @@ use crate::queue::{Attributes, ConsumerWakeup, Enqueue, EnqueueReply};
 use crate::rejection::Rejection;
 
 /// Writes to one queue or stream that are applied at most once. A repeat gets the original results.
-/// Requires the feature level
-/// [`IDEMPOTENT_PUBLISH`](crate::level::FeatureLevel::IDEMPOTENT_PUBLISH).
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct WriteOnce {
     /// The partition of all the writes.
@@ -29,8 +27,7 @@ pub struct WriteOnce {
     /// accepted or rejected on its own.
     #[n(4)]
     pub writes: Vec<Write>,
-    /// Set if the process has earlier commands in flight to the partition. Requires the feature
-    /// level [`CHECKED_ORDER`](crate::level::FeatureLevel::CHECKED_ORDER).
+    /// Set if the process has earlier commands in flight to the partition.
     #[n(5)]
     pub predecessor: Option<Predecessor>,
 }

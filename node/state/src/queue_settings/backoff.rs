@@ -34,8 +34,7 @@ pub struct Backoff {
 
 impl Backoff {
     /// The default backoff: 100 ms, doubling up to one minute, so that a failing message cannot
-    /// starve the others. Applies to queues created at feature level
-    /// [`QUEUE_SETTINGS`](crate::level::FeatureLevel::QUEUE_SETTINGS) or later.
+    /// starve the others. Applies to queues created at feature level 3 or later.
     pub const NEW_QUEUE_DEFAULT: Self = Self {
         base_ms: 100,
         factor_milli: 2_000,

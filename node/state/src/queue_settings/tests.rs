@@ -141,7 +141,7 @@ fn newer_settings_require_their_feature_level() {
     ] {
         assert_eq!(newer.validate(), Ok(()));
         assert_eq!(newer.check_level(FeatureLevel::SQS_AMQP), Ok(()));
-        let message = newer.check_level(FeatureLevel::GROUPS).unwrap_err().to_string();
+        let message = newer.check_level(FeatureLevel(5)).unwrap_err().to_string();
         assert!(message.contains("feature level"), "{message}");
         assert_eq!(crate::codec::decode(1, &crate::codec::encode(1, &newer)), Ok(newer));
     }

@@ -4,8 +4,6 @@ use std::fmt;
 
 use minicbor::{Decode, Encode};
 
-use crate::level::FeatureLevel;
-
 /// The condition for acknowledging a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(index_only)]
@@ -86,15 +84,6 @@ pub enum CleanupPolicy {
 }
 
 impl CleanupPolicy {
-    /// Returns the feature level that introduces the policy.
-    pub fn level(self) -> FeatureLevel {
-        match self {
-            Self::Delete => FeatureLevel::OLDEST,
-            Self::Compact | Self::CompactAndDelete => FeatureLevel::COMPACTION,
-            Self::None => FeatureLevel::KAFKA_TOPIC_SETTINGS,
-        }
-    }
-
     /// Whether records are removed once a newer record has the same key.
     pub fn compacts(self) -> bool {
         matches!(self, Self::Compact | Self::CompactAndDelete)
@@ -192,22 +181,6 @@ impl SettingName {
         Self::SchemaSubject,
         Self::CompactionSparesRecent,
     ];
-
-    /// Returns the feature level that introduces the setting. Releases that do not support that
-    /// level cannot decode the name.
-    pub fn level(self) -> FeatureLevel {
-        if self < Self::DeleteRetentionMs {
-            FeatureLevel::OLDEST
-        } else if self < Self::EventStore {
-            FeatureLevel::COMPACTION
-        } else if self < Self::SchemaSubject {
-            FeatureLevel::EVENTS
-        } else if self < Self::CompactionSparesRecent {
-            FeatureLevel::SCHEMAS
-        } else {
-            FeatureLevel::KAFKA_TOPIC_SETTINGS
-        }
-    }
 
     /// Returns the name used in configuration and messages.
     pub fn as_str(self) -> &'static str {

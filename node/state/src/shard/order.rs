@@ -21,8 +21,7 @@ const ROW_VERSION: u8 = 1;
 /// A shard remembers this many senders: those with the most recent commands.
 const SENDERS_MAX: usize = 1_024;
 
-/// A command's place in its sender's order. Requires feature level
-/// [`CHECKED_ORDER`](crate::catalog::FeatureLevel::CHECKED_ORDER).
+/// A command's place in its sender's order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Envelope {
     /// A random number, so that no restart, restore or lost disk repeats it.

@@ -138,7 +138,7 @@ fn an_identical_declaration_is_a_no_op_and_a_different_one_is_rejected() {
 
 #[test]
 fn reserved_and_invalid_names_are_rejected() {
-    let mut shard = catalog_at(FeatureLevel::GROUPS, Limits::default());
+    let mut shard = catalog_at(FeatureLevel(5), Limits::default());
     for name in ["", "amq.direct", "kontiki.x"] {
         let create = Command::CreateExchange(exchange(name, ExchangeKind::Direct));
         assert_eq!(rejection_of(&mut shard, create).code(), 262, "{name}");
@@ -229,7 +229,7 @@ fn unknown_sources_and_destinations_are_rejected() {
     let delete = Command::DeleteExchange { name: "nowhere".to_owned(), if_unused: false };
     assert_eq!(rejection_of(&mut shard, delete).code(), 260);
     assert_eq!(rejection_of(&mut shard, to_queue("all", 9, "")).code(), 221);
-    let mut shard = catalog_at(FeatureLevel::GROUPS, Limits::default());
+    let mut shard = catalog_at(FeatureLevel(5), Limits::default());
     assert_eq!(
         rejection_of(&mut shard, to_queue("all", 2, "")),
         Rejection::TopicNotAQueue(TopicId(2))
@@ -238,7 +238,7 @@ fn unknown_sources_and_destinations_are_rejected() {
 
 #[test]
 fn exchange_loops_are_rejected_at_older_feature_levels() {
-    let mut shard = catalog_at(FeatureLevel::GROUPS, Limits::default());
+    let mut shard = catalog_at(FeatureLevel(5), Limits::default());
     assert!(changed(&mut shard, to_exchange("direct", "topics")));
     assert!(changed(&mut shard, to_exchange("topics", "all")));
     // Two paths to the same exchange are not a loop.

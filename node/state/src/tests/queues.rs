@@ -72,7 +72,7 @@ impl Fixture {
         fixture
     }
 
-    /// Creates the queue as releases before [`FeatureLevel::QUEUE_SETTINGS`] did.
+    /// Creates the queue as releases before feature level 3 did.
     fn legacy(settings: QueueSettings) -> Self {
         let mut fixture = Self::at_level(FeatureLevel::OLDEST);
         fixture.create(QUEUE, settings);
@@ -82,7 +82,7 @@ impl Fixture {
     /// Creates the queue at an old feature level, where `bytes_max` counts whole batches instead of
     /// single messages.
     fn by_batches(settings: QueueSettings) -> Self {
-        let mut fixture = Self::at_level(FeatureLevel::JOURNAL);
+        let mut fixture = Self::at_level(FeatureLevel(7));
         fixture.create(QUEUE, settings);
         fixture
     }

@@ -250,8 +250,7 @@ pub enum Step {
     /// never refused.
     #[n(14)]
     FinishEarlier(#[n(0)] Vec<UnitRef>),
-    /// Coordinator: removes idle transactional ids, least recently used first. Requires the feature
-    /// level [`ID_EVICTION`](crate::level::FeatureLevel::ID_EVICTION).
+    /// Coordinator: removes idle transactional ids, least recently used first.
     #[n(15)]
     ExpireIds {
         /// Approximate number of index entries to handle.
@@ -265,12 +264,11 @@ pub enum Step {
         ids_max: u64,
     },
     /// Coordinator: a [`Step::Stage`] for the transaction that the preceding [`Step::Enlist`] has
-    /// returned, which also determines `is_new_epoch`. Requires the feature level
-    /// [`MERGED_STEPS`](crate::level::FeatureLevel::MERGED_STEPS).
+    /// returned, which also determines `is_new_epoch`.
     #[n(16)]
     StageEnlisted(#[n(0)] Vec<Write>),
     /// Coordinator: finishes and completes a decided transaction that has no part on another shard,
-    /// and otherwise changes nothing. Requires the same level as [`Step::StageEnlisted`].
+    /// and otherwise changes nothing.
     #[n(17)]
     CompleteLocal(#[n(0)] TransactionId),
 }

@@ -92,8 +92,7 @@ pub struct Config {
     /// The mode.
     #[n(2)]
     pub mode: Option<Mode>,
-    /// Confluent's settings for data contracts, such as `defaultRuleSet`, as a JSON object. It
-    /// needs [`FeatureLevel::DATA_CONTRACTS`].
+    /// Confluent's settings for data contracts, such as `defaultRuleSet`, as a JSON object.
     #[n(3)]
     pub contract: Option<String>,
 }

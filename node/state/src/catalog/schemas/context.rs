@@ -3,8 +3,8 @@
 //! The subject `:.a:orders` is in the context `:.a:`, and the subject with exactly that name holds
 //! the context's settings. `None` stands for the default context.
 //!
-//! Below [`FeatureLevel::SCHEMA_CONTEXTS`], such names are ordinary ones. Each version stores its
-//! context, so a subject from that time stays in the default context as long as it has versions.
+//! Below feature level 9, such names are ordinary ones. Each version stores its context, so a
+//! subject from that time stays in the default context as long as it has versions.
 
 use super::config::{Config, Mode};
 use super::registry::Registry;

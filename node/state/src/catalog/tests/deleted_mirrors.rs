@@ -45,7 +45,7 @@ fn a_deletion_is_stored_until_a_new_mirror_or_the_limit() {
         let cutover = Some(Box::new(Cutover { ends: vec![7; 40_000], link: 1 }));
         Some(MirrorOf { source: "kafka/1".to_owned(), is_promoted: true, cutover })
     };
-    assert_eq!(delete(&mut cluster(FeatureLevel::MIRRORS), "a", promoted()), "");
+    assert_eq!(delete(&mut cluster(FeatureLevel(9)), "a", promoted()), "");
     let shard = &mut cluster(FeatureLevel::CUTOVERS);
     assert_eq!(delete(shard, "b", promoted()), "b");
     assert_eq!(delete(shard, "a", promoted()), "ab");

@@ -75,8 +75,8 @@ pub struct RemovedEvent {
     /// The event's tags.
     #[n(1)]
     pub tags: Vec<String>,
-    /// The event's type. It is `None` below the feature level `REMOVED_EVENTS`, and the event then
-    /// leaves no [`RemovedRow`].
+    /// The event's type. It is `None` below feature level 9, and the event then leaves no
+    /// [`RemovedRow`].
     #[n(2)]
     pub event_type: Option<String>,
 }

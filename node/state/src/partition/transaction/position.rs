@@ -26,8 +26,7 @@ pub struct AdvancePosition {
     /// The new position, at least `expected`. It may be beyond the log end.
     #[n(2)]
     pub offset: u64,
-    /// The offsets that the reader has found deleted; `None` if it does not tell. Requires the
-    /// feature level `AWAITED_RECORDS`.
+    /// The offsets that the reader has found deleted; `None` if it does not tell.
     #[n(3)]
     pub skipped: Option<ExpiredRange>,
 }

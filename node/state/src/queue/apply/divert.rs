@@ -35,7 +35,7 @@ pub(super) fn apply(
 
 /// Takes the message at `offset` out of the queue so that it can be moved. Returns `None` unless it
 /// is available or scheduled.
-pub(super) fn detach_unleased(
+pub(crate) fn detach_unleased(
     update: &mut QueueUpdate<'_>,
     offset: Offset,
 ) -> Result<Option<Detached>, Error> {

@@ -1,6 +1,5 @@
 //! Enforces a queue's `length_max` and `bytes_max`. Messages are checked one at a time, so that
-//! batching does not change the result. Used from the feature level
-//! [`MESSAGE_LIMITS`](crate::level::FeatureLevel::MESSAGE_LIMITS) on.
+//! batching does not change the result. Used from feature level 8 on.
 //!
 //! If one message of a batch does not fit, the whole batch is rejected, and the proposing node
 //! retries it in smaller parts. Leased messages are never dropped. Messages being moved to another

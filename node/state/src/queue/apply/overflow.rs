@@ -5,8 +5,8 @@
 //! the limit, new messages are rejected under any overflow policy. Messages in transit to another
 //! queue do not count, and their bytes are freed when the transfer completes.
 //!
-//! From [`FeatureLevel::MESSAGE_LIMITS`] on, [`super::limits`] decides how much is dropped, and
-//! uses [`EvictionFinder`] to choose the messages.
+//! From feature level 8 on, [`super::limits`] decides how much is dropped, and uses
+//! [`EvictionFinder`] to choose the messages.
 
 use std::collections::BTreeSet;
 
@@ -14,8 +14,9 @@ use kontiki_storage::Error;
 use kontiki_storage::id::{Offset, PartitionId};
 use kontiki_storage::key::queue as keys;
 
-use super::{QueueUpdate, divert, legacy_bytes};
+use super::{QueueUpdate, divert};
 use crate::apply::{ApplyError, Context};
+use crate::legacy::queue_bytes;
 use crate::level::FeatureLevel;
 use crate::mutant::{self, Mutant};
 use crate::queue::machine::Machine;
@@ -141,8 +142,8 @@ pub(super) fn free_capacity(
     if update.ctx.is_legacy() {
         drop_while(&mut update, left, full)?;
     } else {
-        match legacy_bytes::plan(&mut update, send.bytes)? {
-            Ok(plan) => legacy_bytes::execute(&mut update, plan)?,
+        match queue_bytes::plan(&mut update, send.bytes)? {
+            Ok(plan) => queue_bytes::execute(&mut update, plan)?,
             Err(_)
                 if is_self_transfer
                     || send.never_fits(&update.settings)
@@ -164,9 +165,9 @@ pub(super) fn shrink(update: &mut QueueUpdate<'_>, left: &mut u32) -> Result<boo
     let mut dropped = u64::from(*left);
     trim_length(update, &mut dropped)?;
     *left = u32::try_from(dropped).expect("the u32 budget only decreased");
-    let Ok(plan) = legacy_bytes::plan(update, 0)? else { return Ok(false) };
+    let Ok(plan) = queue_bytes::plan(update, 0)? else { return Ok(false) };
     let more = plan.more;
-    legacy_bytes::execute(update, plan)?;
+    queue_bytes::execute(update, plan)?;
     Ok(more || *left == 0)
 }
 
@@ -201,7 +202,7 @@ fn drop_while(
 impl QueueUpdate<'_> {
     /// Drops or dead-letters a message that was taken out of a full queue, according to the
     /// overflow policy.
-    pub(super) fn evict(&mut self, next: Detached) -> Result<(), Error> {
+    pub(crate) fn evict(&mut self, next: Detached) -> Result<(), Error> {
         match self.settings.overflow {
             Overflow::DeadLetterHead => self.dispose(next, Transfer::MaxLength),
             Overflow::DropHead | Overflow::Reject | Overflow::RejectDeadLetter => {

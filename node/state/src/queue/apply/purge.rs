@@ -56,7 +56,7 @@ pub(super) fn apply(
 
 /// The reason for removing messages.
 #[derive(Clone, Copy)]
-pub(super) enum RemovalCause {
+pub(crate) enum RemovalCause {
     Purge,
     Retention,
     /// The queue's time to live.
@@ -79,7 +79,7 @@ impl RemovalCause {
 /// Removes the unleased messages in `range`, which must start at or before the next offset that the
 /// queue will examine for delivery. `left` limits the work, and stays above 0 if the whole range
 /// was processed.
-pub(super) fn sweep(
+pub(crate) fn sweep(
     update: &mut QueueUpdate<'_>,
     range: Range<Offset>,
     left: &mut u32,

@@ -70,7 +70,7 @@ impl QueueUpdate<'_> {
 
 impl Machine<'_> {
     /// Sets an estimated size for existing messages: the average of their queue. Measuring each one
-    /// would take too long. Call once, when the shard reaches [`FeatureLevel::MESSAGE_LIMITS`].
+    /// would take too long. Call once, when the shard reaches feature level 8.
     pub(crate) fn estimate_message_sizes(&mut self, mut context: Context<'_>) {
         let in_use = self.queues.iter().filter(|(_, state)| state.unsettled > 0);
         let in_use: Vec<PartitionId> = in_use.map(|(id, _)| id).collect();

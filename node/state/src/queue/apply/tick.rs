@@ -7,10 +7,10 @@ use kontiki_storage::key::{self, queue as keys};
 
 use super::delivery_end::{DeliveryEnd, Failure};
 use super::{
-    QueueUpdate, deduplication, expiry, grace, keep, legacy_retention, limits, overflow, track,
-    transferred,
+    QueueUpdate, deduplication, expiry, grace, keep, limits, overflow, track, transferred,
 };
 use crate::apply::{ApplyError, Context};
+use crate::legacy::queue_retention;
 use crate::queue::delivery::{DeliveryRow, DeliveryState};
 use crate::queue::machine::Machine;
 use crate::queue::message::{LAST_CLASS, Location, MessageRow};
@@ -46,7 +46,7 @@ pub(super) fn apply(
     }
     if update.ctx.is_legacy() {
         expire_in_order(&mut update, &mut left)?;
-        legacy_retention::apply(&mut update, &mut left)?;
+        queue_retention::apply(&mut update, &mut left)?;
     } else {
         expiry::apply(&mut update, &mut left)?;
     }
@@ -369,7 +369,7 @@ fn next_due(update: &mut QueueUpdate<'_>) -> Result<Option<i64>, Error> {
     {
         earlier(append_time.saturating_add(time_to_live_ms));
     }
-    if let Some(at) = legacy_retention::next_due(update)? {
+    if let Some(at) = queue_retention::next_due(update)? {
         earlier(at);
     }
     Ok(due)

@@ -294,7 +294,7 @@ fn a_deleted_queue_leaves_no_consumer_row() {
 
 #[test]
 fn only_a_reported_failure_of_a_renewed_lease_is_an_attempt() {
-    let (old, new) = (FeatureLevel::PLANNED_SWITCH, FeatureLevel::INTERRUPTED_CONSUMERS);
+    let (old, new) = (FeatureLevel(10), FeatureLevel::INTERRUPTED_CONSUMERS);
     let release = Some(Action::Release { delay_ms: None, failed: false });
     for (level, action) in
         [old, new].into_iter().flat_map(|it| [None, release, FAIL].map(|end| (it, end)))
@@ -321,7 +321,7 @@ fn only_a_reported_failure_of_a_renewed_lease_is_an_attempt() {
 
 #[test]
 fn an_interrupted_delivery_is_no_attempt_from_its_feature_level() {
-    let (old, new) = (FeatureLevel::PLANNED_SWITCH, FeatureLevel::INTERRUPTED_CONSUMERS);
+    let (old, new) = (FeatureLevel(10), FeatureLevel::INTERRUPTED_CONSUMERS);
     let (lost, left) = (DetachCause::Lost, DetachCause::Left);
     for (level, cause, dropped) in [(new, lost, 0), (new, left, 1), (old, lost, 1)] {
         let mut queue = Fixture::at_level(level);

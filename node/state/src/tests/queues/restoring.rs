@@ -138,7 +138,7 @@ fn a_consumer_that_outlives_a_restore_still_decides_its_messages() {
 #[test]
 fn below_its_feature_level_an_interrupted_lease_counts_as_on_older_replicas() {
     for is_restore in [false, true] {
-        let mut fixture = Fixture::at_level(FeatureLevel::PLANNED_SWITCH);
+        let mut fixture = Fixture::at_level(FeatureLevel(10));
         fixture.create(QUEUE, with_one_attempt());
         fixture.send(1);
         let grant = fixture.receive(1)[0];

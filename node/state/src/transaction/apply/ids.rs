@@ -1,10 +1,9 @@
 //! Removes idle transactional ids, least recently used first.
 //!
-//! From the level [`ID_EVICTION`](FeatureLevel::ID_EVICTION), an id's entry in the expiry index has
-//! the time of its last use plus [`ID_USE_OFFSET_MS`]. The ids are therefore ordered by use, after
-//! all other entries, and the current settings apply to all of them. Using an id does not move its
-//! entry. The removal moves an outdated one when it reaches it, which includes those of earlier
-//! levels.
+//! From feature level 9, an id's entry in the expiry index has the time of its last use plus
+//! [`ID_USE_OFFSET_MS`]. The ids are therefore ordered by use, after all other entries, and the
+//! current settings apply to all of them. Using an id does not move its entry. The removal moves an
+//! outdated one when it reaches it, which includes those of earlier levels.
 
 use bytes::Bytes;
 use kontiki_storage::key::transaction::{self as keys, ID_USE_OFFSET_MS, Row};

@@ -17,8 +17,8 @@ use crate::partition::{PartitionState, Partitions, Phase, Reply};
 use crate::rejection::Rejection;
 use crate::{accounting, overlay};
 
-/// Below [`FeatureLevel::RESUMABLE_MOVES`], each election on the source restarts the copy, which
-/// must not go on forever.
+/// Below feature level 10, each election on the source restarts the copy, which must not go on
+/// forever.
 const ATTEMPTS_MAX: u32 = 5;
 /// Rows per scan of a cleared range of batches.
 const SCAN_ROWS: usize = 1_024;

@@ -8,14 +8,13 @@ use kontiki_storage::Error;
 use kontiki_storage::id::{Offset, PartitionId};
 use kontiki_storage::key::queue as keys;
 
-use super::QueueUpdate;
 use crate::apply::Context;
+use crate::queue::apply::QueueUpdate;
 use crate::queue::machine::Machine;
 use crate::settings::UNLIMITED;
 
 impl Machine<'_> {
-    /// Migrates all non-empty queues. Must be called once, when the shard reaches
-    /// [`QUEUE_SETTINGS`](crate::level::FeatureLevel::QUEUE_SETTINGS).
+    /// Migrates all non-empty queues. Must be called once, when the shard reaches feature level 3.
     pub(crate) fn migrate_queue_settings(&mut self, mut context: Context<'_>) -> Result<(), Error> {
         let in_use = self.queues.iter().filter(|(_, state)| state.unsettled > 0);
         let in_use: Vec<PartitionId> = in_use.map(|(id, _)| id).collect();

@@ -1,5 +1,5 @@
-//! Enforces `bytes_max` in a queue that drops messages on overflow. Used only before the feature
-//! level [`MESSAGE_LIMITS`](crate::level::FeatureLevel::MESSAGE_LIMITS).
+//! Enforces `bytes_max` in a queue that drops messages on overflow. Used only before feature
+//! level 8.
 //!
 //! A record batch occupies its bytes until its last message is settled, so only dropping whole
 //! batches frees space. Batches with leased messages are never dropped. The others are dropped
@@ -13,12 +13,11 @@ use kontiki_storage::Error;
 use kontiki_storage::id::Offset;
 use kontiki_storage::key::queue as keys;
 
-use super::purge::{RemovalCause, sweep};
-use super::{QueueUpdate, divert};
 use crate::partition::read::Batch;
-use crate::queue::batches;
-use crate::queue::delivery::DeliveryState;
+use crate::queue::apply::purge::{RemovalCause, sweep};
+use crate::queue::apply::{QueueUpdate, divert};
 use crate::queue::message::{LAST_CLASS, Location, MessageRow};
+use crate::queue::{DeliveryState, batches};
 use crate::rejection::{QueueBytesExceeded, Rejection};
 
 /// Maximum number of batches examined per search for batches to drop. A command searches at most
@@ -52,7 +51,7 @@ enum BatchStatus {
 }
 
 /// The batches selected for dropping.
-pub(super) struct DropPlan {
+pub(crate) struct DropPlan {
     batches: Vec<Candidate>,
     /// Whether the queue will still exceed its byte limit, so that a later command must drop more
     /// batches.
@@ -64,7 +63,7 @@ pub(super) struct DropPlan {
 ///
 /// # Errors
 /// The inner result is [`Rejection::QueueBytesExceeded`] if not enough can be dropped.
-pub(super) fn plan(
+pub(crate) fn plan(
     update: &mut QueueUpdate<'_>,
     more: u32,
 ) -> Result<Result<DropPlan, Rejection>, Error> {
@@ -235,7 +234,7 @@ fn classify(
 }
 
 /// Drops or dead-letters the selected batches.
-pub(super) fn execute(update: &mut QueueUpdate<'_>, plan: DropPlan) -> Result<(), Error> {
+pub(crate) fn execute(update: &mut QueueUpdate<'_>, plan: DropPlan) -> Result<(), Error> {
     assert!(update.settle_counts.is_none(), "settlements are already being buffered");
     update.settle_counts = Some(BTreeMap::new());
     for Candidate { offsets, .. } in plan.batches {

@@ -1,16 +1,19 @@
-//! Checks for queue settings that need a minimum feature level.
+//! The topic and queue settings that the catalog refuses at old feature levels.
 
-use super::{LengthCounted, LimitScope, Overflow, PurgeScope, QueueSettings, Scope};
 use crate::level::FeatureLevel;
 use crate::name::validate_name;
+use crate::queue_settings::{
+    LengthCounted, LimitScope, Overflow, PurgeScope, QueueSettings, Scope,
+};
 use crate::rejection::Rejection;
+use crate::settings::{CleanupPolicy, Overrides, SettingName};
 
 impl QueueSettings {
     /// Checks that a cluster at `level` can have a queue with these settings.
     ///
     /// # Errors
     /// [`Rejection::InvalidArgument`] for the first setting that needs a higher level.
-    pub fn check_level(&self, level: FeatureLevel) -> Result<(), Rejection> {
+    pub(crate) fn check_level(&self, level: FeatureLevel) -> Result<(), Rejection> {
         let (queue, exchange) = (self.dead_letter.as_deref(), self.dead_letter_exchange.as_deref());
         let for_gateways = [
             ("label", !self.labels.is_empty()),
@@ -42,5 +45,52 @@ impl QueueSettings {
             level.require(needed, format_args!("this value of {name}"))?;
         }
         Ok(())
+    }
+}
+
+impl Overrides {
+    /// Checks that a cluster at `level` can have a topic with these settings.
+    ///
+    /// # Errors
+    /// [`Rejection::InvalidArgument`] for the first setting that needs a higher level.
+    pub(crate) fn check_level(&self, level: FeatureLevel) -> Result<(), Rejection> {
+        if !self.kafka_configs.is_empty() {
+            level.require(FeatureLevel::KAFKA_ADMIN, "storing Kafka configs")?;
+        }
+        let policy = self.cleanup_policy.map(|it| (SettingName::CleanupPolicy, it.level()));
+        let set = SettingName::ALL.into_iter().filter(|name| self.is_set(*name));
+        for (name, needed) in policy.into_iter().chain(set.map(|name| (name, name.level()))) {
+            level.require(needed, format_args!("this value of {name}"))?;
+        }
+        Ok(())
+    }
+}
+
+impl CleanupPolicy {
+    /// Returns the feature level that introduces the policy.
+    fn level(self) -> FeatureLevel {
+        match self {
+            Self::Delete => FeatureLevel::OLDEST,
+            Self::Compact | Self::CompactAndDelete => FeatureLevel::COMPACTION,
+            Self::None => FeatureLevel::KAFKA_TOPIC_SETTINGS,
+        }
+    }
+}
+
+impl SettingName {
+    /// Returns the feature level that introduces the setting. Releases that do not support that
+    /// level cannot decode the name.
+    fn level(self) -> FeatureLevel {
+        if self < Self::DeleteRetentionMs {
+            FeatureLevel::OLDEST
+        } else if self < Self::EventStore {
+            FeatureLevel::COMPACTION
+        } else if self < Self::SchemaSubject {
+            FeatureLevel::EVENTS
+        } else if self < Self::CompactionSparesRecent {
+            FeatureLevel::SCHEMAS
+        } else {
+            FeatureLevel::KAFKA_TOPIC_SETTINGS
+        }
     }
 }

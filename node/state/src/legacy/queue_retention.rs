@@ -1,17 +1,17 @@
-//! Drops messages that are older than the queue's retention. Used only while the cluster's feature
-//! level is below `QUEUE_SETTINGS`.
+//! Drops messages that are older than the queue's retention. Used only while the shard's feature
+//! level is below 3.
 
 use kontiki_storage::Error;
 use kontiki_storage::id::Offset;
 
-use super::QueueUpdate;
-use super::purge::{RemovalCause, sweep};
+use crate::queue::apply::QueueUpdate;
+use crate::queue::apply::purge::{RemovalCause, sweep};
 use crate::settings::UNLIMITED;
 
 /// Maximum number of record batches that one command checks against the queue's retention.
 const BATCHES_PER_SCAN: usize = 64;
 
-pub(super) fn apply(update: &mut QueueUpdate<'_>, left: &mut u32) -> Result<(), Error> {
+pub(crate) fn apply(update: &mut QueueUpdate<'_>, left: &mut u32) -> Result<(), Error> {
     if update.settings.retention_ms == UNLIMITED || *left == 0 {
         return Ok(());
     }
@@ -35,7 +35,7 @@ pub(super) fn apply(update: &mut QueueUpdate<'_>, left: &mut u32) -> Result<(), 
 }
 
 /// Returns when the queue's retention next has a batch of messages to drop.
-pub(super) fn next_due(update: &mut QueueUpdate<'_>) -> Result<Option<i64>, Error> {
+pub(crate) fn next_due(update: &mut QueueUpdate<'_>) -> Result<Option<i64>, Error> {
     let retention_ms = update.settings.retention_ms;
     let from = Offset(update.queue.state.retained_to);
     let end = update.partition.log_end_offset;
