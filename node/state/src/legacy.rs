@@ -8,9 +8,11 @@
 //! * `settings`: the settings that old levels refuse
 //! * `queue_bytes`, `queue_retention`: earlier ways to enforce a queue's limits
 //! * `migrate`: the conversion of queues at a raise
+//! * `sparing`: the messages that a raise from below level 3 must not remove
 
 mod levels;
 mod migrate;
 pub(crate) mod queue_bytes;
 pub(crate) mod queue_retention;
 mod settings;
+mod sparing;

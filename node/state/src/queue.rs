@@ -73,7 +73,7 @@ mod redrive;
 mod reply;
 mod scans;
 mod search;
-mod spared;
+pub(crate) mod spared;
 mod state;
 pub mod tracking;
 mod weights;

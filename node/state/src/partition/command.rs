@@ -116,7 +116,8 @@ pub enum Command {
     #[n(8)]
     DeletePositions(#[n(0)] Vec<PositionKey>),
     /// Raises the shard's feature level. Because this is a log entry, all replicas change their
-    /// behavior at the same log index. The level is never lowered.
+    /// behavior at the same log index. The level is never lowered. See also
+    /// [`FeatureLevel::SPARING_RAISES`].
     #[n(9)]
     RaiseLevel {
         /// The cluster's feature level.
@@ -275,6 +276,15 @@ pub enum Command {
     /// Appends to a mirror.
     #[n(24)]
     AppendMirrored(#[n(0)] AppendMirrored),
+    /// Like [`Command::RaiseLevel`], but [spares](crate::queue::Spared) the stored messages that
+    /// the new level would remove, and the old one would have delivered. Changes nothing unless the
+    /// shard [needs that](FeatureLevel::needs_sparing). Release 0.3.0 cannot decode this command.
+    #[n(25)]
+    RaiseSparing {
+        /// The new level, at least 8: only the limits of such a level can exempt messages.
+        #[n(0)]
+        level: FeatureLevel,
+    },
 }
 
 /// The arguments of [`Command::EraseRecords`].

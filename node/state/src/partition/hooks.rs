@@ -93,4 +93,8 @@ pub trait QueueHooks {
         context: Context<'_>,
         before: FeatureLevel,
     ) -> Result<(), Error>;
+
+    /// Spares the messages that a raise would otherwise remove. Call it after
+    /// [`migrate`](Self::migrate), which estimates their sizes.
+    fn spare_stored(&mut self, partitions: &mut Partitions, context: Context<'_>);
 }

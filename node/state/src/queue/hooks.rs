@@ -195,4 +195,8 @@ impl QueueHooks for Queues {
         }
         Ok(())
     }
+
+    fn spare_stored(&mut self, partitions: &mut Partitions, context: Context<'_>) {
+        Machine { partitions, queues: self }.spare_stored(context);
+    }
 }

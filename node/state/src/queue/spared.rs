@@ -1,8 +1,9 @@
-//! The messages that a queue held when a client's declaration put it under a policy.
+//! The messages that a queue held when a client's declaration put it under a policy, or when a
+//! raise of the feature level made its current limits apply to stored messages.
 //!
 //! Nobody has consented to their loss, so they keep their earlier limits until they have left the
-//! queue. The policy's limits count and remove only later messages. A limit that is lowered
-//! afterwards applies to all messages.
+//! queue. The new limits count and remove only later messages. A limit that is lowered afterwards
+//! applies to all messages.
 
 use kontiki_storage::id::Offset;
 use minicbor::{Decode, Encode};
@@ -36,11 +37,16 @@ pub struct Spared {
     /// The limits that count only later messages.
     #[n(7)]
     exempt: Limits,
+    /// Below this offset, messages that were delivered before a raise keep their expiry time,
+    /// whatever the queue's time to live. The others are told apart by their
+    /// [timer](super::Message::own_expires_ms), which they get before they are delivered.
+    #[n(8)]
+    pub(super) fixed_expiry_end: Option<u64>,
 }
 
 /// A selection among `length_max` and `bytes_max`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
-pub(super) struct Limits {
+pub(crate) struct Limits {
     /// Whether `length_max` is selected.
     #[n(0)]
     pub length: bool,
@@ -50,7 +56,7 @@ pub(super) struct Limits {
 }
 
 impl Limits {
-    pub(super) fn any(self) -> bool {
+    pub(crate) fn any(self) -> bool {
         self.length || self.bytes
     }
 }
@@ -112,22 +118,47 @@ impl QueueSettings {
 }
 
 impl QueueState {
+    /// Returns all messages below `end` as spared ones that follow `settings`.
+    fn all_spared(&self, settings: &QueueSettings, end: Offset, exempt: Limits) -> Spared {
+        Spared {
+            end: end.0,
+            stored: Share { messages: self.unsettled - self.moving(), bytes: self.bytes },
+            leased: Share { messages: self.leased, bytes: self.leased_bytes },
+            time_to_live_ms: settings.time_to_live_ms,
+            attempts_max: settings.attempts_max,
+            evict_from: end.0,
+            keeps_queue: false,
+            exempt,
+            fixed_expiry_end: None,
+        }
+    }
+
+    /// Exempts all messages below `end` from some limits. With `keeps_expiries`, those that have
+    /// been delivered are also exempt from the queue's time to live.
+    pub(crate) fn spare_at_raise(
+        &mut self,
+        settings: &QueueSettings,
+        end: Offset,
+        exempt: Limits,
+        keeps_expiries: bool,
+    ) {
+        let fixed_expiry_end = keeps_expiries.then_some(end.0);
+        self.spared = Some(Spared { fixed_expiry_end, ..self.all_spared(settings, end, exempt) });
+    }
+
     /// Updates the spared messages for a change of settings, with the log ending at `end`.
     pub(super) fn spare(&mut self, [old, new]: [&QueueSettings; 2], end: Offset) {
         if new.is_adopted && !old.is_adopted {
-            let (earlier, messages) = (self.spared, self.unsettled - self.moving());
+            let earlier = self.spared;
             let evicts =
                 new.evicts_more_than(old).any() || earlier.is_some_and(|it| it.exempt.any());
             let spared = Spared {
-                end: end.0,
-                stored: Share { messages, bytes: self.bytes },
-                leased: Share { messages: self.leased, bytes: self.leased_bytes },
                 time_to_live_ms: earlier.map_or(old.time_to_live_ms, |it| it.time_to_live_ms),
                 attempts_max: earlier.map_or(old.attempts_max, |it| it.attempts_max),
-                evict_from: end.0,
-                exempt: Limits { length: evicts, bytes: evicts },
                 keeps_queue: new.expires_sooner_than(old)
                     || earlier.is_some_and(|it| it.keeps_queue),
+                fixed_expiry_end: earlier.and_then(|it| it.fixed_expiry_end),
+                ..self.all_spared(old, end, Limits { length: evicts, bytes: evicts })
             };
             self.spared = new.is_stricter_than(old).then_some(spared).or(earlier);
             self.end_sparing();
@@ -135,6 +166,10 @@ impl QueueState {
             let (ttl_ms, attempts) = (new.time_to_live_ms, new.attempts_max);
             if is_lower(ttl_ms, old.time_to_live_ms) || is_lower(spared.time_to_live_ms, ttl_ms) {
                 spared.time_to_live_ms = ttl_ms;
+            }
+            if is_lower(ttl_ms, old.time_to_live_ms) && spared.fixed_expiry_end.take().is_some() {
+                // The search for expired messages has skipped those with a fixed expiry.
+                self.expired_to = 0;
             }
             if is_fewer(attempts, old.attempts_max) || is_fewer(spared.attempts_max, attempts) {
                 spared.attempts_max = attempts;

@@ -146,7 +146,8 @@ pub struct QueueState {
     /// The state of a [grace period](crate::grace).
     #[cbor(n(37), with = "crate::codec::unset", has_nil)]
     pub grace: GraceState,
-    /// The messages that the queue held when a client's declaration lowered its limits.
+    /// The messages that the queue held when a client's declaration or an upgrade put it under
+    /// stricter limits.
     #[n(38)]
     pub spared: Option<Spared>,
     /// The offset of the first message that was stored at feature level 11. Earlier ones keep their

@@ -85,7 +85,9 @@ fn is_exempt(command: &Command) -> bool {
     matches!(
         command,
         Command::Switch(_)
-            | Command::Partition(partition::Command::RaiseLevel { .. })
+            | Command::Partition(
+                partition::Command::RaiseLevel { .. } | partition::Command::RaiseSparing { .. }
+            )
             | Command::Catalog(
                 C::InitCluster(_)
                     | C::JoinNode(_)

@@ -90,6 +90,7 @@ fn of_partition(command: &partition::Command) -> Option<PartitionId> {
         | Command::DeletePositions(_)
         | Command::Expire { .. }
         | Command::RaiseLevel { .. }
+        | Command::RaiseSparing { .. }
         | Command::RemoveMarkers { .. }
         | Command::RemoveOrigins(_)
         | Command::Move { .. } => None,

@@ -32,6 +32,7 @@ mod retention;
 mod rules;
 mod settings_changes;
 mod spared;
+mod sparing_raise;
 mod sqs;
 mod staging;
 mod tracking;

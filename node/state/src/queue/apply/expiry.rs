@@ -7,7 +7,9 @@
 //!
 //! The exception is a message with `ttl_after_delay`, whose age says nothing about its expiry. It
 //! gets a copy of the queue's time to live when its delay ends, and then expires like a message
-//! with its own.
+//! with its own. A [`Spared`] message can also have a fixed expiry.
+
+use std::num::NonZeroI64;
 
 use kontiki_storage::Error;
 use kontiki_storage::id::Offset;
@@ -54,6 +56,19 @@ impl QueueUpdate<'_> {
     fn time_to_live_ms(&self, offset: Offset) -> i64 {
         let spared = self.queue.state.spared.as_ref().filter(|it| offset.0 < it.end);
         spared.map_or(self.settings.time_to_live_ms, |it| it.time_to_live_ms)
+    }
+
+    fn may_have_fixed_expiry(&self, offset: Offset) -> bool {
+        let end = self.queue.state.spared.as_ref().and_then(|it| it.fixed_expiry_end);
+        end.is_some_and(|end| offset.0 < end)
+    }
+
+    /// Whether the queue's time to live limits the age of a message.
+    pub(super) fn expires_by_age(&self, offset: Offset, message: &Message) -> bool {
+        let is_fixed = message.acquired > 0
+            && message.own_expires_ms.is_none()
+            && self.may_have_fixed_expiry(offset);
+        !message.ttl_after_delay && !is_fixed
     }
 
     /// Returns the time to live for the search from the oldest message.
@@ -123,15 +138,21 @@ impl QueueUpdate<'_> {
                 batch.row.append_time
             }
         };
-        if let Some((before, copied_ms)) = self.queue.state.copied_ttl
-            && next.offset.0 < before
-            && own == Some(stored_ms.saturating_add(copied_ms))
-        {
+        let is_copy = self.queue.state.copied_ttl.is_some_and(|(before, copied_ms)| {
+            next.offset.0 < before && own == Some(stored_ms.saturating_add(copied_ms))
+        });
+        if is_copy {
             next.message.expires_ms = None;
+        }
+        if (is_copy || next.message.acquired == 0) && self.may_have_fixed_expiry(next.offset) {
+            // With a timer, the message still follows the queue's time to live after a delivery.
+            let own_ms = NonZeroI64::new(next.message.expires_ms.unwrap_or(i64::MAX));
+            next.message.own_expires_ms = next.message.own_expires_ms.or(own_ms);
         }
         let after = |span_ms| (span_ms != UNLIMITED).then(|| stored_ms.saturating_add(span_ms));
         let retention_end = after(retention_ms).map(|at| (at, ExpiryCause::Retention));
-        let queue_ttl_end = after(ttl_ms).filter(|_| !next.message.ttl_after_delay);
+        let queue_ttl_end =
+            after(ttl_ms).filter(|_| self.expires_by_age(next.offset, &next.message));
         if let Some(own_ms) = next.message.own_expires_ms {
             let own_ms = Some(own_ms.get()).filter(|it| *it != i64::MAX);
             next.message.expires_ms = queue_ttl_end.into_iter().chain(own_ms).min();

@@ -71,7 +71,7 @@ impl RemovalCause {
         match self {
             Self::Purge | Self::Overflow => true,
             Self::Retention => expires(),
-            Self::TimeToLive => !message.ttl_after_delay && expires(),
+            Self::TimeToLive => update.expires_by_age(offset, &message) && expires(),
         }
     }
 }

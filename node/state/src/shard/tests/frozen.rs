@@ -333,3 +333,11 @@ fn resuming_append_encoding_is_frozen() {
     let text = format!("append_resuming {}\n", hex(&bytes));
     compare("resuming append", &text, include_str!("frozen/resuming_8.txt"));
 }
+
+#[test]
+fn sparing_raise_encoding_is_frozen() {
+    let command = Command::from(partition::Command::RaiseSparing { level: FeatureLevel(11) });
+    let bytes = command.encode();
+    assert_eq!(Command::decode(&bytes), Ok(command));
+    assert_eq!(hex(&bytes), "01820081821819810b");
+}
