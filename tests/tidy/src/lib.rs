@@ -10,6 +10,7 @@
 //! | [`size`] | size limits for crates and functions |
 //! | [`cycles`] | import cycles between the files of a crate |
 //! | [`code`] | banned code: placeholders, `unwrap`, unbounded channels, real clocks |
+//! | [`levels`] | feature levels up to the floor are private to the state machines |
 //! | [`options`] | every option is documented |
 //! | [`errors`] | every error code is documented |
 //! | [`links`] | links in the documentation resolve |
@@ -27,6 +28,7 @@ pub mod contract;
 pub mod cycles;
 pub mod dependencies;
 pub mod errors;
+pub mod levels;
 pub mod links;
 pub mod options;
 pub mod released;

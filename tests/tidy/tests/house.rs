@@ -4,8 +4,8 @@ use std::sync::LazyLock;
 
 use kontiki_tidy::repository::Repository;
 use kontiki_tidy::{
-    client, code, contract, cycles, dependencies, errors, links, options, released, report, size,
-    style, versions,
+    client, code, contract, cycles, dependencies, errors, levels, links, options, released, report,
+    size, style, versions,
 };
 
 /// Shared by the tests, because parsing takes longer than most checks.
@@ -48,6 +48,12 @@ fn non_test_code_contains_no_banned_fragments() {
 #[test]
 fn one_check_asks_for_a_higher_feature_level() {
     report(code::level_advice(&REPOSITORY.sources));
+}
+
+#[test]
+fn old_feature_levels_are_private_to_the_state_machines() {
+    report(levels::unconfined(&REPOSITORY.sources));
+    report(levels::numbers(&REPOSITORY.sources));
 }
 
 #[test]
