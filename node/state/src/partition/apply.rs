@@ -121,9 +121,7 @@ impl Partitions {
             }
             Command::RemoveOrigins(rows) => Ok(cleanup::remove_origins(self, context, rows)),
             Command::RaiseLevel { level } => feature_level::apply(self, queues, context, *level),
-            Command::RaiseSparing { level } => {
-                feature_level::apply_sparing(self, queues, context, *level)
-            }
+            Command::RaiseSparing { level } => feature_level::spare(self, queues, context, *level),
             Command::IndexLookups(command) => Ok(lookups::apply(self, context, command)?),
             Command::Rewrite { partition, changes } => {
                 compact::rewrite(self, context, *partition, changes)

@@ -100,8 +100,8 @@ pub(crate) struct QueueContext<'a> {
 }
 
 impl QueueContext<'_> {
-    /// Whether the shard's feature level is below 3. If so, commands must behave
-    /// exactly as in older releases, which other replicas may still run.
+    /// Whether the shard's feature level is below 3. If so, commands must behave exactly as in
+    /// older releases, which other replicas may still run.
     pub(super) fn is_legacy(&self) -> bool {
         self.level < FeatureLevel::QUEUE_SETTINGS
     }

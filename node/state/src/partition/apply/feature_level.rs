@@ -17,7 +17,8 @@ pub(super) fn apply(
     raise(machine, queues, context, level, level >= FeatureLevel::SPARING_RAISES)
 }
 
-pub(super) fn apply_sparing(
+/// Applies [`RaiseSparing`](crate::partition::Command::RaiseSparing).
+pub(super) fn spare(
     machine: &mut Partitions,
     queues: &mut dyn QueueHooks,
     context: Context<'_>,
