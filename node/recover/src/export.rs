@@ -23,14 +23,17 @@ pub(crate) async fn export(
     let shards = 0..=cluster.shard_count();
     // A shard can reach a level before this copy of the catalog has.
     let states = shards.clone().filter_map(|shard| cluster.state(ShardId(shard)));
-    // Repairs can leave rows that the directories' own level lacks, such as gaps in a log.
-    let level = states.filter_map(|state| state.machine.feature_level());
+    let stored = states.filter_map(|state| state.machine.feature_level()).max().unwrap_or_default();
+    // Repairs can leave rows that the directories' own level lacks, such as gaps in a log. At the
+    // floor, a restore would not spare the oldest data from limits that were lowered earlier.
+    let level =
+        if stored.needs_sparing() { FeatureLevel::NEWEST } else { stored.max(FeatureLevel::FLOOR) };
     let header = BeginBackupResponse {
         backup_id: Bytes::copy_from_slice(&backup_id),
         cluster_id: directories.cluster_id.clone(),
         // With the current time, `restore` selects this backup and not an earlier attempt.
         time_ms: clock::now_ms(),
-        feature_level: level.fold(FeatureLevel::FLOOR, Ord::max).0,
+        feature_level: level.0,
         version: env!("CARGO_PKG_VERSION").to_owned(),
         paused_ms: 0,
         shards: shards.map(|shard| BackupShard { shard, node_id: 0 }).collect(),

@@ -128,8 +128,6 @@ pub enum Mutant {
     MirrorClosesGaps,
     /// A command is applied although its predecessor was not, or after a later one.
     OrderUnchecked,
-    /// The rows that in-flight messages had before an upgrade remain when a page replaces them.
-    UpgradeKeepsDeliveryRows,
 }
 
 /// Whether this deliberate bug is enabled in this process.

@@ -14,7 +14,6 @@ use super::delivery::{DeliveryRow, DeliveryState};
 use super::machine::{Queue, QueueContext};
 use crate::codec;
 use crate::level::FeatureLevel;
-use crate::mutant::{self, Mutant};
 
 /// The first byte of a page. The row of a single message begins with 1.
 const VERSION: u8 = 2;
@@ -116,9 +115,7 @@ impl Queue {
         for page in pages {
             let offsets = page..Offset(page.0 + PAGE_OFFSETS);
             for offset in self.unpaged.extract_if(offsets, |_| true) {
-                if !mutant::is(Mutant::UpgradeKeepsDeliveryRows) {
-                    ctx.delete(keys::delivery(ctx.space, ctx.id, offset));
-                }
+                ctx.delete(keys::delivery(ctx.space, ctx.id, offset));
             }
             let key = keys::delivery(ctx.space, ctx.id, page);
             match self.encode_page(page) {
