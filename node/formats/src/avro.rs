@@ -34,7 +34,6 @@ pub(crate) struct Avro {
     canonical: String,
     /// The first invalid default.
     default_error: Option<SchemaError>,
-    is_portable: bool,
 }
 
 impl Avro {
@@ -61,14 +60,8 @@ impl Avro {
         let root = parser.add(&document).map_err(invalid)?;
         let canonical = canonical::text(&document, false);
         let default_error = parser.check_defaults().err().map(invalid);
-        let is_portable = !parser.has_repeats;
         let (types, decimals) = parser.finish();
-        Ok(Self { types, decimals, root, canonical, default_error, is_portable })
-    }
-
-    /// Whether older releases can parse the canonical text.
-    pub(crate) fn is_portable(&self) -> bool {
-        self.is_portable
+        Ok(Self { types, decimals, root, canonical, default_error })
     }
 
     pub(crate) fn check_defaults(&self) -> Result<(), SchemaError> {

@@ -37,7 +37,6 @@ use self::build::build;
 use self::compatibility::Rules;
 pub use self::cost::BatchBudget;
 use self::graph::Graph;
-use self::limits::PORTABLE_SUBSCHEMAS_MAX;
 use self::plan::Plan;
 use crate::dependency::Dependency;
 use crate::error::{Incompatibility, SchemaError, Violation};
@@ -80,13 +79,6 @@ impl Json {
 
     pub(crate) fn obstacle(&self) -> Option<&str> {
         self.graph.obstacle.as_deref()
-    }
-
-    pub(crate) fn is_portable(&self) -> bool {
-        let graph = &self.graph;
-        graph.obstacle.is_none()
-            && graph.has_portable_patterns
-            && graph.nodes.len() <= PORTABLE_SUBSCHEMAS_MAX
     }
 
     pub(crate) fn canonical(&self) -> &str {

@@ -94,15 +94,6 @@ impl Protobuf {
         self.repair == Repair::Structure
     }
 
-    /// Whether older releases can parse it. They repair nothing, and lack the newer built-in types.
-    pub(crate) fn is_portable(&self) -> bool {
-        let pool = self.file.parent_pool();
-        let has_rules = pool.get_message_by_name("confluent.Rule").is_some()
-            && self.canonical.contains(" rules: [");
-        let has_variant = pool.get_message_by_name("confluent.type.Variant").is_some();
-        self.repair == Repair::None && !has_rules && !has_variant
-    }
-
     /// Counts the whole pool: each schema has its own copy of its imports, even built-in ones.
     pub(crate) fn bytes(&self) -> usize {
         let pool = self.file.parent_pool();

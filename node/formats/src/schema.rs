@@ -122,16 +122,6 @@ impl Schema {
         self.json().and_then(Json::obstacle).or_else(|| self.parse_error())
     }
 
-    /// Whether older releases can parse the schema.
-    pub fn is_portable(&self) -> bool {
-        match &self.0 {
-            Parsed::Avro(schema) => schema.is_portable(),
-            Parsed::Json(schema) => schema.is_portable(),
-            Parsed::Protobuf(schema) => schema.is_portable(),
-            Parsed::Verbatim(_) => false,
-        }
-    }
-
     /// Like [`can_read`](Self::can_read), but with the keywords that validation enforces although
     /// Confluent's comparison ignores them, such as `format`. Empty unless both are JSON Schemas.
     pub fn can_validate(&self, writer: &Self) -> Vec<Incompatibility> {

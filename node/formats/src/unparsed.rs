@@ -58,7 +58,7 @@ mod tests {
             let schema = Schema::parse_or_keep(format, text, &[]).unwrap();
             assert_eq!((schema.format(), schema.canonical()), (format, text));
             assert_eq!(schema.check_new(), Schema::parse(format, text, &[]).map(drop));
-            assert!(schema.obstacle().is_some() && !schema.is_portable(), "{text}");
+            assert!(schema.obstacle().is_some(), "{text}");
             assert!(schema.validate(b"{}").is_err() && schema.validate_unframed(b"").is_err());
             let value = JsonValue::parse(b"{}").unwrap();
             assert!(schema.validate_json(&value, &mut BatchBudget::default()).is_err());

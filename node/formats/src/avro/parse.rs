@@ -15,8 +15,6 @@ pub(super) struct Parser {
     named: BTreeMap<String, Id>,
     /// The first id of the current document.
     first: Id,
-    /// Whether a document defines a type of an earlier one again.
-    pub(super) has_repeats: bool,
     /// Field name, type and default. Checked last, because a default can be of an enclosing record.
     defaults: Vec<(String, Id, Value)>,
 }
@@ -29,7 +27,6 @@ impl Default for Parser {
             decimals: Decimals::new(),
             named: BTreeMap::new(),
             first: 0,
-            has_repeats: false,
             defaults: Vec::new(),
         }
     }
@@ -78,7 +75,6 @@ impl Parser {
             "a type must be a name, an array of types, or an object with a string \"type\"",
         )?;
         if let Some(id) = self.repeated(schema, kind, namespace) {
-            self.has_repeats = true;
             return Ok(id);
         }
         let member = |key| schema.get(key).ok_or_else(|| format!("the {kind} has no {key:?}"));

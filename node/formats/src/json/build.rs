@@ -43,7 +43,6 @@ pub(super) fn build(root: &Value, dependencies: &[(&str, Value)]) -> Result<Grap
     let Builder { mut graph, patterns, .. } = builder;
     graph.shorten_aliases();
     graph.nodes.shrink_to_fit();
-    graph.has_portable_patterns = patterns.is_portable();
     graph.bytes = patterns.bytes + graph.nodes.iter().map(Node::bytes).sum::<usize>();
     Ok(graph)
 }

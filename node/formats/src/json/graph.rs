@@ -284,7 +284,6 @@ pub(super) struct Graph {
     pub obstacle: Option<String>,
     /// The error about a URL that is not among the references. Only an import may have one.
     pub missing_reference: Option<String>,
-    pub has_portable_patterns: bool,
     /// The estimated memory.
     pub bytes: usize,
 }

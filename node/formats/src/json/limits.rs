@@ -3,9 +3,6 @@
 /// Maximum number of subschemas in use, with those of dependencies.
 pub(super) const SUBSCHEMAS_MAX: usize = 100_000;
 
-/// The same for nodes of older releases.
-pub(super) const PORTABLE_SUBSCHEMAS_MAX: usize = 10_000;
-
 /// Maximum number of subschemas with an `$id`.
 pub(super) const IDS_MAX: usize = 10_000;
 

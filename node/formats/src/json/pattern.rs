@@ -67,38 +67,25 @@ impl Pattern {
 /// The patterns of one schema. Each is compiled once.
 #[derive(Default)]
 pub(super) struct Patterns {
-    /// Each pattern, with the size that was charged for it.
-    known: HashMap<String, (Arc<Pattern>, usize)>,
-    /// The sum of those sizes over all uses, which older releases limit.
-    used_size: usize,
+    known: HashMap<String, Arc<Pattern>>,
     /// The sizes that the `regex` crate was allowed.
     library_size: usize,
     /// The sizes of the automata and of the expanded classes.
     own_size: usize,
     /// The estimated memory.
     pub bytes: usize,
-    has_automata: bool,
 }
 
 impl Patterns {
     pub fn add(&mut self, source: &str) -> Arc<Pattern> {
-        if let Some((known, size)) = self.known.get(source) {
-            self.used_size = self.used_size.saturating_add(*size);
+        if let Some(known) = self.known.get(source) {
             return Arc::clone(known);
         }
-        let before = self.library_size + self.own_size;
         let matcher = self.compile(source).unwrap_or_else(Matcher::Unsupported);
         let pattern = Arc::new(Pattern { source: source.to_owned(), matcher });
         self.bytes += size_of::<Pattern>() + source.len();
-        let size = self.library_size + self.own_size - before;
-        self.used_size = self.used_size.saturating_add(size);
-        self.known.insert(source.to_owned(), (Arc::clone(&pattern), size));
+        self.known.insert(source.to_owned(), Arc::clone(&pattern));
         pattern
-    }
-
-    /// Whether older releases can compile the patterns. They lack automata, and compile each use.
-    pub fn is_portable(&self) -> bool {
-        !self.has_automata && self.used_size <= PATTERNS_SIZE_MAX
     }
 
     fn compile(&mut self, source: &str) -> Result<Matcher, String> {
@@ -125,7 +112,6 @@ impl Patterns {
         self.charge(automaton.as_ref().map_or(Automaton::STATE_BYTES_MAX, Automaton::bytes))?;
         let automaton = automaton?;
         self.bytes += automaton.bytes();
-        self.has_automata = true;
         Ok(Matcher::Automaton(automaton))
     }
 

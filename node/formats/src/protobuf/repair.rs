@@ -292,7 +292,6 @@ mod tests {
         assert_eq!(json, r#"{"id":1,"_id":2,"b":"ON"}"#);
         let changed = parse(&body.replace("int32 _id", "string _id"), &[]);
         assert_eq!(changed.can_read(&schema)[0].kind, "FIELD_SCALAR_KIND_CHANGED");
-        assert!(!schema.is_portable());
         for body in [
             "enum E { A = 1; B = 1; }",
             "message M { int32 a = 1 [json_name = 'b']; int32 b = 2; }",

@@ -16,20 +16,17 @@ fn a_schema_that_cannot_be_enforced_is_stored_and_compared() {
         schema["type"] = "string".into();
         assert!(obstacle(&schema).contains(expected), "{}", obstacle(&schema));
         let stored = parse(&schema);
-        assert!(stored.check_new().is_ok() && !stored.is_portable());
+        assert!(stored.check_new().is_ok());
         assert!(validate(&stored, &json!("aa")).unwrap_err().reason.contains("cannot be enforced"));
         assert_eq!(stored.can_read(&parse(&schema)), []);
         assert_ne!(stored.can_read(&parse(&json!({"type": "number"}))), []);
     }
-    assert!(parse(&json!({"examples": "a", "pattern": "a"})).is_portable());
-    assert!(!parse(&json!({"pattern": "(?!a)"})).is_portable());
 }
 
 #[test]
-fn older_releases_count_every_use_of_a_pattern() {
-    let uses = |count: usize| parse(&json!({"items": vec![json!({"pattern": "a{30000}"}); count]}));
-    assert!(uses(16).is_portable());
-    assert!(!uses(17).is_portable() && uses(17).obstacle().is_none());
+fn a_repeated_pattern_counts_once_toward_the_size_limit() {
+    let schema = parse(&json!({"items": vec![json!({"pattern": "a{30000}"}); 17]}));
+    assert!(schema.obstacle().is_none());
 }
 
 #[test]
