@@ -22,7 +22,6 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
 use self::bulk::BulkDetector;
-pub(crate) use self::journal::INLINE_BYTES_DEFAULT;
 use self::journal::PayloadJournal;
 use crate::error::FatalError;
 use crate::host::FatalHook;

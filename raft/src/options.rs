@@ -49,7 +49,7 @@ pub struct Options {
     /// but not from a crashed process. At most 10,000. 0: only the election timeout applies.
     pub leader_patience_ms: u64,
     /// Payloads smaller than this are stored inline in the log and state rows; larger ones are
-    /// stored in segment files. Below feature level 10, the default counts as 4096.
+    /// stored in segment files.
     pub inline_bytes_max: usize,
     /// Maximum bytes of commands batched into one log entry. A larger command gets its own entry.
     pub entry_bytes_max: usize,
@@ -136,7 +136,7 @@ impl Default for Options {
             election_timeout_ms_min: 300,
             election_timeout_ms_max: 340,
             leader_patience_ms: 2_000,
-            inline_bytes_max: crate::committer::INLINE_BYTES_DEFAULT,
+            inline_bytes_max: 2 << 10,
             entry_bytes_max: 1 << 20,
             entry_commands_max: 4096,
             entries_in_flight_max: 32,

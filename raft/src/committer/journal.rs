@@ -15,9 +15,6 @@ use tokio::sync::Notify;
 use crate::mutant::{self, Mutant};
 use crate::node::RaftNode;
 
-/// The default of `raft.inline_bytes_max`.
-pub(crate) const INLINE_BYTES_DEFAULT: usize = 2 << 10;
-
 /// A checkpoint starts at this size or after this time. A larger one would delay the logs' syncs,
 /// and let more copies reach SST files.
 const CHECKPOINT_BYTES: u64 = 1 << 20;
@@ -49,13 +46,6 @@ impl PayloadJournal {
         }
         let (is_allowed, start, end, checkpoint_due) = Default::default();
         Self { engine, payloads, is_allowed, start, end, checkpoint_due }
-    }
-
-    /// Returns the size from which payloads go to segments. The default is doubled as long as that
-    /// costs a second sync.
-    pub(crate) fn inline_bytes_max(&self, configured: usize) -> usize {
-        let is_allowed = self.is_allowed.load(Ordering::Relaxed);
-        if configured == INLINE_BYTES_DEFAULT && !is_allowed { 2 * configured } else { configured }
     }
 
     /// Writes copies of payloads, before any row refers to them. Returns false if the segments must

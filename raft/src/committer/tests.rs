@@ -74,7 +74,7 @@ fn recover(disk: &Disk) -> usize {
 async fn a_large_write_waits_for_one_sync_once_the_journal_is_allowed() {
     let disk = Disk::new();
     let node = start_without_journal(&disk, SYNC).await;
-    assert_eq!((submit(&node, 3_000).await, submit(&node, 8_000).await, copies(&disk)), (1, 2, 0));
+    assert_eq!((submit(&node, 2_000).await, submit(&node, 3_000).await, copies(&disk)), (1, 2, 0));
     node.allow_payload_journal();
     for bytes in SIZES.into_iter().flat_map(|bytes| [bytes; 30]) {
         assert_eq!(submit(&node, bytes).await, 1, "{bytes} bytes");

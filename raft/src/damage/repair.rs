@@ -14,7 +14,7 @@ use kontiki_storage::payload::{PayloadLocation, PayloadRef};
 use kontiki_storage::row::BatchRow;
 use kontiki_storage::{Error, Family, View, WriteBatch, blocking};
 use tokio::time::Instant;
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::{Damage, DamagedBatch};
 use crate::link::PeerChannel;
@@ -53,8 +53,6 @@ enum Search {
     },
     /// A replica that may have an intact copy did not respond.
     Incomplete,
-    /// A replica runs a release that cannot serve single payloads.
-    Unsupported,
 }
 
 /// Tries to repair the payload at `location`, and updates the record of its `damage`. Without
@@ -117,11 +115,6 @@ pub(super) async fn attempt(
         }
         // An earlier report of damage may have been transient, so it must not allow a skip now.
         Search::Incomplete => {}
-        // Such a release can only rebuild the whole replica.
-        Search::Unsupported => {
-            owner.shard.quarantine_for(&error).await;
-            return Outcome::Unused;
-        }
     }
     Outcome::Damaged
 }
@@ -193,7 +186,6 @@ async fn search(
                     *is_unreadable |= it.is_unreadable;
                 }
             }
-            Err(status) if status.code() == Code::Unimplemented => result = Search::Unsupported,
             Ok(_) | Err(_) if matches!(result, Search::Lost { .. }) => result = Search::Incomplete,
             Ok(_) | Err(_) => {}
         }

@@ -161,7 +161,4 @@ async fn leader_lease_uses_the_shortest_promise() {
     assert_eq!(promised(2, 1_000), 900);
     assert_eq!(promised(3, 3_000), 900);
     assert_eq!(promised(2, 5_000), 1_800);
-    // An older release reports 0 instead of the time for which it withholds its vote, so a short
-    // default applies.
-    assert_eq!(promised(3, 0), 270);
 }

@@ -22,9 +22,6 @@ use crate::load::Load;
 use crate::mutant::{self, Mutant};
 use crate::supervisor::Supervisor;
 
-/// Older releases do not report how long they refuse to vote after responding to a leader, so this
-/// value is assumed. It limits the leader lease: too high a value would allow stale reads.
-const LEGACY_PROMISE_MS: u32 = 300;
 /// Timeout for opening a connection to a peer.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -169,7 +166,6 @@ impl Links {
     /// Records how long a peer refuses to vote after responding to a leader, which limits the
     /// leader lease. Called before any Raft response from that peer is handled.
     pub(crate) fn set_peer_promise(&self, link: &Link, promise_ms: u32) {
-        let promise_ms = if promise_ms == 0 { LEGACY_PROMISE_MS } else { promise_ms };
         // Take the write lock, so that concurrent calls cannot store an outdated
         // `shortest_promise_ms`.
         let links = self.links.write().expect("nothing panics under this lock");

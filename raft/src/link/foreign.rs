@@ -17,7 +17,7 @@ pub struct ForeignCaller {
     pub node: NodeId,
     /// The cluster id of the connecting node.
     pub cluster_id: String,
-    /// The peer address of the connecting node; releases before feature level 8 do not send it.
+    /// The peer address of the connecting node, if it knows its own.
     pub peer_address: Option<String>,
 }
 

@@ -56,8 +56,6 @@ struct State {
     /// The virtual time of the last frame. An idle shard continues from it, and saves no credit.
     virtual_time: u64,
     window: Window,
-    /// Whether the peer reassembles fragments.
-    may_split: bool,
     is_closed: bool,
     wait: Peak,
 }
@@ -71,12 +69,11 @@ pub(super) struct Outbox {
 }
 
 impl Outbox {
-    pub(super) fn new(own: NodeId, load: Arc<Load>, may_split: bool) -> Arc<Self> {
+    pub(super) fn new(own: NodeId, load: Arc<Load>) -> Arc<Self> {
         let state = State {
             shards: BTreeMap::new(),
             virtual_time: 0,
             window: Window::new(),
-            may_split,
             is_closed: false,
             wait: Peak::default(),
         };
@@ -160,7 +157,7 @@ impl Outbox {
         let (mut batch, mut bytes) = (Vec::new(), 0);
         loop {
             if state.window.request_receipt() {
-                // Every release responds to this frame as soon as it has read it.
+                // The peer responds to this frame as soon as it has read it.
                 let (kind, from) = (FrameKind::Clock as i32, ReplicaId::new(self.own, 0).0);
                 batch.push(Frame { kind, from, session: RECEIPT_SESSION, ..Frame::default() });
                 break;
@@ -183,7 +180,7 @@ impl State {
         let waiting = self.shards.values_mut().filter(|queue| !queue.frames.is_empty());
         let queue = waiting.min_by_key(|queue| queue.virtual_time)?;
         let (next, limit) = (queue.frames.front_mut()?, self.window.limit().min(UNSPLIT_BYTES_MAX));
-        if self.may_split && frame_bytes(&next.frame) > limit {
+        if frame_bytes(&next.frame) > limit {
             next.unsent = Unsent::take(&mut next.frame);
         }
         let now = Instant::now();

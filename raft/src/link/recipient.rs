@@ -2,7 +2,7 @@
 //!
 //! An address can temporarily lead to the wrong node or cluster (stale DNS, reused IP addresses). A
 //! gRPC channel would stay connected to that node, so the caller drops its channel after such a
-//! rejection. Older releases check the recipient only for Raft traffic.
+//! rejection.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

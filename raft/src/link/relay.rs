@@ -1,7 +1,7 @@
 //! Passes on the calls between two nodes whose own link is cut.
 //!
 //! The caller sends them to the relay's address, with their recipient and the header [`RELAY`]. A
-//! node that cannot relay such a call rejects it as misdirected, as older releases do.
+//! node that cannot relay such a call rejects it as misdirected.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;

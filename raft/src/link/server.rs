@@ -58,7 +58,7 @@ pub(super) struct SnapshotOffer {
     pub(super) shard: Shard,
     pub(super) vote: Vote,
     pub(super) meta: SnapshotMeta,
-    /// The snapshot's encoded `applied` row; empty from older releases.
+    /// The snapshot's encoded `applied` row, in a range copy.
     pub(super) applied: Bytes,
     /// Whether the offer is only for an incomplete replica.
     pub(super) if_incomplete: bool,

@@ -24,7 +24,7 @@ impl LogStore {
     /// Writes payloads that are too large for a log row to segments, and returns them.
     fn store_payloads(&self, entries: &mut [Entry]) -> io::Result<Vec<AppendedPayload>> {
         let (context, shard) = (&self.0.context, self.0.shard);
-        let inline_max = context.queue.journal.inline_bytes_max(context.inline_bytes_max);
+        let inline_max = context.inline_bytes_max;
         let mut large: Vec<Bytes> = Vec::new();
         for_each_payload(entries, |payload| {
             if let (None, Some(bytes)) = (&payload.location, &payload.bytes)

@@ -184,7 +184,7 @@ async fn connect(links: &Arc<Links>, link: &Link, route: Route<'_>) -> Option<St
         open(links.dialer.dial(address), outgoing(None, frames).boxed()),
         open(links.dialer.dial_for_entries(address), entries.boxed()),
     );
-    let ((control, hello), (data, _)) = match handshakes.await {
+    let (control, data) = match handshakes.await {
         Ok(opened) => opened,
         Err(reason) => {
             tracing::debug!(peer = %link.node, address, is_relayed, %reason, "connect failed");
@@ -196,7 +196,7 @@ async fn connect(links: &Arc<Links>, link: &Link, route: Route<'_>) -> Option<St
             return None;
         }
     };
-    let outbox = Outbox::new(links.own, Arc::clone(&links.load), hello.accepts_fragments);
+    let outbox = Outbox::new(links.own, Arc::clone(&links.load));
     start.send(Arc::clone(&outbox)).ok()?;
     link.relay_address.send_replace(is_relayed.then(|| address.to_owned()));
     *link.lock() = Some(Connection {
@@ -212,13 +212,13 @@ async fn connect(links: &Arc<Links>, link: &Link, route: Route<'_>) -> Option<St
     Some((control, data, outbox))
 }
 
-/// Opens a stream that sends `requests`. Returns its responses, and the peer's handshake.
+/// Opens a stream that sends `requests`. Returns the responses that follow the peer's handshake.
 async fn handshake(
     links: &Links,
     link: &Link,
     channel: PeerChannel,
     requests: BoxStream<'static, Frames>,
-) -> Result<(Streaming<Frames>, Hello), String> {
+) -> Result<Streaming<Frames>, String> {
     let sent_at = Instant::now();
     let hello = Hello {
         version: VERSION,
@@ -252,7 +252,7 @@ async fn handshake(
     if let Some(clock) = hello.clock {
         links.clocks.record_reading(link.node, sent_at, clock);
     }
-    Ok((responses, hello))
+    Ok(responses)
 }
 
 /// Polls a peer's clock, and returns if the data connection delivers nothing meanwhile. It counts
@@ -262,7 +262,6 @@ async fn poll_until_stalled(links: &Links, link: &Link, outbox: &Outbox) {
     loop {
         probe_until(links, link, Instant::now() + POLL_INTERVAL).await;
         let sent_at = Instant::now();
-        // The oldest release responds with an error.
         let response = link.call(clock_request(links)).await;
         links.load.record_control(sent_at.elapsed());
         if !response.as_ref().is_err_and(|error| error.reason == DISCONNECTED_ERROR) {

@@ -11,8 +11,8 @@ use crate::link::fragments::Reassembly;
 
 const MIB: usize = 1 << 20;
 
-fn outbox(may_split: bool) -> Arc<Outbox> {
-    Outbox::new(NodeId(1), Load::new(&Options::default()), may_split)
+fn outbox() -> Arc<Outbox> {
+    Outbox::new(NodeId(1), Load::new(&Options::default()))
 }
 
 fn frame(shard: u32, payloads: Vec<Bytes>) -> Frame {
@@ -64,7 +64,7 @@ fn connect(outbox: &Arc<Outbox>, rate: f64, round_trip_ms: u64) -> mpsc::Receive
 #[tokio::test(start_paused = true)]
 async fn bulk_fills_the_link_and_delays_another_shard_only_briefly() {
     for (rate, round_trip_ms) in [(1.25e6, 1), (6.25e6, 2), (25e6, 20), (25e6, 150)] {
-        let (outbox, started) = (outbox(true), Instant::now());
+        let (outbox, started) = (outbox(), Instant::now());
         let (mut frames, mut received) = (connect(&outbox, rate, round_trip_ms), 0);
         fill(&outbox, 1, 1_000, Priority::Client);
         while started.elapsed().as_secs() < 15 {
@@ -85,7 +85,7 @@ async fn bulk_fills_the_link_and_delays_another_shard_only_briefly() {
 
 #[tokio::test(start_paused = true)]
 async fn shards_get_equal_shares_and_a_catch_up_gets_less() {
-    let outbox = outbox(true);
+    let outbox = outbox();
     let mut frames = connect(&outbox, 6.25e6, 1);
     // Earlier traffic does not count against a shard.
     fill(&outbox, 0, 10, Priority::Client);
@@ -105,7 +105,7 @@ async fn shards_get_equal_shares_and_a_catch_up_gets_less() {
 
 #[tokio::test(start_paused = true)]
 async fn frames_arrive_whole_and_in_order_after_a_stream_was_closed_mid_frame() {
-    let outbox = outbox(true);
+    let outbox = outbox();
     let mut frames = connect(&outbox, 1.25e6, 1);
     fill(&outbox, 0, 2, Priority::Client);
     sleep(Duration::from_millis(300)).await;
@@ -122,18 +122,8 @@ async fn frames_arrive_whole_and_in_order_after_a_stream_was_closed_mid_frame() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_older_peer_gets_no_fragments_and_more_time_for_a_large_frame() {
-    let (outbox, large) = (outbox(false), frame(1, vec![vec![0; 8 * MIB].into()]));
-    outbox.push(large.clone(), Priority::Client);
-    assert_eq!(outbox.next_batch().unwrap()[0].kind(), FrameKind::Clock);
-    outbox.on_receipt();
-    assert!(outbox.next_batch().unwrap()[0] == large);
-    assert_eq!((0..10).map(|_| outbox.tick()).max(), Some(2));
-}
-
-#[tokio::test(start_paused = true)]
 async fn small_frames_share_a_receipt() {
-    let outbox = outbox(true);
+    let outbox = outbox();
     outbox.next_batch().unwrap();
     for _ in 0..100 {
         outbox.push(frame(1, vec![vec![0; 100].into()]), Priority::Client);
