@@ -12,7 +12,7 @@ pub(crate) const QUERY: &str = "kontiki.owner:";
 /// The state of the connection that owns an exclusive queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OwnerState {
-    /// It is connected, or its node runs a release that cannot tell.
+    /// It is connected.
     Open,
     /// It has ended, and will delete its queues once its pending work is stored.
     Closing,

@@ -108,7 +108,6 @@ impl ReadHandler for Services {
                 }
                 Request::CopiedRanges(it) => return Topics::copied_ranges(&reading, &it).await,
                 Request::Receive(receive) => QueueRequest::Receive(receive),
-                Request::AwaitDeliveries { .. } => return Ok(Response::Recorded.into()),
                 Request::Peek(peek) => QueueRequest::Peek(peek),
                 Request::Queues(ids) => QueueRequest::Counts(ids),
                 Request::Redrives(queue) => QueueRequest::Redrives(PartitionId(queue)),

@@ -308,7 +308,7 @@ mod tests {
         refused.record((1, 4), &ProposeResponse::default());
         refused.record((1, 4), &rejection(0, &Error::outcome_unknown("the leader")));
         assert!(!refused.contains((1, 4)));
-        // An older node sends round 0.
+        // A proposal with an envelope has round 0.
         for round in [(1, 4), (1, 3), (2, 0)] {
             refused.record(round, &rejection(0, &not_leader));
         }

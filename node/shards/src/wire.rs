@@ -48,6 +48,8 @@ pub fn decode<'b, T: Decode<'b, ()>>(bytes: &'b [u8]) -> Result<T, Error> {
 }
 
 /// A read request to the leader of a shard. Partitions are identified by their ids.
+///
+/// The number 41 is reserved.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum Request {
     /// Fetch records.
@@ -77,15 +79,13 @@ pub enum Request {
     /// Register or unregister the consumer of a durable subscription; sent to the catalog's leader.
     #[n(10)]
     Attach(#[n(0)] Attach),
-    /// Tell a queue's leader about a consumer event, such as a disconnect. Earlier releases reject
-    /// this request; callers ignore that error.
+    /// Tell a queue's leader about a consumer event, such as a disconnect.
     #[n(6)]
     Consumer(#[n(0)] Consumer),
     /// List the redrives of a queue: tasks that move its messages to other queues.
     #[n(11)]
     Redrives(#[n(0)] u64),
-    /// Remove a queue's dead letters below the offset `before` that their target refuses. Requires
-    /// the feature level `PURGE_DEAD_LETTERS`.
+    /// Remove a queue's dead letters below the offset `before` that their target refuses.
     #[n(22)]
     PurgeRefused {
         #[n(0)]
@@ -93,7 +93,7 @@ pub enum Request {
         #[n(1)]
         before: u64,
     },
-    /// Give up the lost batch that contains an offset. Requires the feature level `LOST_BATCHES`.
+    /// Give up the lost batch that contains an offset.
     #[n(23)]
     SkipDamaged {
         #[n(0)]
@@ -101,8 +101,7 @@ pub enum Request {
         #[n(1)]
         offset: u64,
     },
-    /// A consumer group request, in the encoding of the consumer group service. Earlier releases
-    /// reject it.
+    /// A consumer group request, in the encoding of the consumer group service.
     #[n(12)]
     Group {
         /// The encoded request.
@@ -112,14 +111,13 @@ pub enum Request {
         #[n(1)]
         once: bool,
     },
-    /// A read of transactional state, in the encoding of the transaction service. Earlier releases
-    /// reject it.
+    /// A read of transactional state, in the encoding of the transaction service.
     #[n(13)]
     Transaction(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
-    /// Appends of events, in the encoding of the event service. Earlier releases reject it.
+    /// Appends of events, in the encoding of the event service.
     #[n(14)]
     AppendEvents(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
-    /// A read of events, in the encoding of the event service. Earlier releases reject it.
+    /// A read of events, in the encoding of the event service.
     #[n(15)]
     ReadEvents {
         /// The encoded request.
@@ -129,32 +127,22 @@ pub enum Request {
         #[n(1)]
         wait_ms: u32,
     },
-    /// Get the state of events, in the encoding of the event service. Earlier releases reject it.
+    /// Get the state of events, in the encoding of the event service.
     #[n(30)]
     EventVisibility(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
-    /// A lookup by key, in the encoding of the lookup service. Earlier releases reject it.
+    /// A lookup by key, in the encoding of the lookup service.
     #[n(16)]
     Lookup(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
-    /// Get the reasons why a feed is paused in these partitions. Earlier releases reject it.
+    /// Get the reasons why a feed is paused in these partitions.
     #[n(17)]
     FeedPauses(#[n(0)] Positions),
-    /// A share consumer waits for the records of this feed. Requires the level `SHARE_DEMAND`.
+    /// A share consumer waits for the records of this feed.
     #[n(52)]
     FeedDemand(#[n(0)] u64),
-    /// A search for messages, in the encoding of the tracking service. Earlier releases reject it.
+    /// A search for messages, in the encoding of the tracking service.
     #[n(18)]
     Tracking(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
-    /// Sent only by version 0.2, whose sends wait for the response. It has no effect.
-    #[n(41)]
-    AwaitDeliveries {
-        #[n(0)]
-        queue: u64,
-        #[n(1)]
-        messages: u32,
-        #[n(2)]
-        wait_ms: u32,
-    },
-    /// Keeps the queue consumers of a process attached. Earlier releases reject it.
+    /// Keeps the queue consumers of a process attached.
     #[n(19)]
     GatewayHeartbeat {
         /// The random id of the process.
@@ -164,8 +152,7 @@ pub enum Request {
         #[n(1)]
         digest: u64,
     },
-    /// Wait until this many replicas have all entries that are committed now. Requires the feature
-    /// level `IN_SYNC_REPLICAS`.
+    /// Wait until this many replicas have all entries that are committed now.
     #[n(40)]
     Replicated {
         #[n(0)]
@@ -181,7 +168,7 @@ pub enum Request {
     /// The number of records that each partition deletes at the end of its grace period.
     #[n(47)]
     Expiring(#[n(0)] Vec<u64>),
-    /// Check a queue's leases, each an offset and a number. Requires the level `LEASE_CHECKS`.
+    /// Check a queue's leases, each an offset and a number.
     #[n(53)]
     CheckLeases(#[n(0)] u64, #[n(1)] Vec<(u64, u64)>),
 }
@@ -210,8 +197,7 @@ pub struct Fetch {
     pub max_bytes: u32,
     #[n(3)]
     pub wait_ms: u32,
-    /// `None` means [`Isolation::Uncommitted`]. Earlier releases ignore this field, which is
-    /// correct because their logs have no transactions.
+    /// `None` means [`Isolation::Uncommitted`].
     #[n(4)]
     pub isolation: Option<Isolation>,
 }
@@ -246,11 +232,9 @@ pub enum OffsetSpec {
     #[n(2)]
     Timestamp(#[n(0)] i64),
     /// Looks up this offset, or the next one that exists, and also returns when it was appended.
-    /// Earlier releases reject this query, or ignore its second field.
     #[n(3)]
     Offset(#[n(0)] u64, #[n(1)] Option<Counting>),
-    /// The offset of the record with the highest timestamp. Earlier releases reject this query, and
-    /// also `EpochEnd`.
+    /// The offset of the record with the highest timestamp.
     #[n(4)]
     Newest,
     /// The end offset of a leader epoch.
@@ -326,9 +310,9 @@ pub enum Response {
     #[n(16)]
     Lookup(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
     /// The result of [`Request::FeedPauses`]; a reason is empty if the feed is not paused. The
-    /// numbers are the records that the feed has missed, which earlier releases omit.
+    /// numbers are the records that the feed has missed.
     #[n(17)]
-    FeedPauses(#[n(0)] Vec<String>, #[n(1)] Option<Vec<u64>>),
+    FeedPauses(#[n(0)] Vec<String>, #[n(1)] Vec<u64>),
     #[n(18)]
     Tracking(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
     /// The result of [`Request::GatewayHeartbeat`]: the queue and key of each consumer of that
@@ -464,7 +448,6 @@ pub struct PartFailure {
     leader: Option<u32>,
     #[n(4)]
     retry_after_ms: u32,
-    /// Earlier releases omit and ignore this field.
     #[n(5)]
     resume_at: Option<u64>,
 }

@@ -227,7 +227,6 @@ fn read_page(
 
 fn queue_report(counts: &QueueCounts, outcomes: Outcomes) -> Queue {
     let [stored, delivered, _, _, _, moved, ..] = counts.totals;
-    let consumers = counts.consumers.as_ref();
     Queue {
         available: counts.available,
         leased: counts.leased,
@@ -238,8 +237,8 @@ fn queue_report(counts: &QueueCounts, outcomes: Outcomes) -> Queue {
         oldest_ms: counts.oldest_ms,
         stored,
         delivered,
-        consumers: consumers.map_or(0, |known| known.count),
-        breaker: consumers.map_or(0, |known| known.breaker.into()),
+        consumers: counts.consumers.count,
+        breaker: counts.consumers.breaker.into(),
         moved: Some(moved),
         parked: 0,
         progress: Some(Progress {

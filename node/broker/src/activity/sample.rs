@@ -47,7 +47,6 @@ struct NodeReport {
     /// The partitions in which something has expired, by id.
     expired: HashMap<u64, Expired>,
     readers: Vec<Reader>,
-    has_readers: bool,
     discards: Vec<Discard>,
     groups: Vec<Group>,
     /// Shards whose groups are all in `groups`.
@@ -101,7 +100,6 @@ impl NodeReport {
         self.discards.extend(part.discards);
         self.groups.extend(part.groups);
         self.readers.extend(part.readers);
-        self.has_readers |= part.has_readers;
         self.has_transactions |= part.has_transactions;
         self.group_shards.extend(part.group_shards);
         self.busy += Duration::from_micros(part.busy_us.into());
@@ -283,8 +281,7 @@ impl Sample {
 
     /// Whether [`readers`](Self::readers) covers every node that clients are likely to reach.
     pub(super) fn has_all_readers(&self, services: &Services) -> bool {
-        self.reports.values().all(|report| report.has_readers)
-            && !self.unresponsive.iter().any(|node| services.node.raft.reachable(NodeId(*node)))
+        !self.unresponsive.iter().any(|node| services.node.raft.reachable(NodeId(*node)))
     }
 
     /// Returns the recent discards of all nodes, by reason and object.

@@ -167,7 +167,7 @@ pub(crate) async fn get(call: &RequestContext, host: &str, name: &str) -> Result
         count_consumers(call, std::slice::from_mut(&mut found)).await;
     } else {
         let it = Box::pin(host.session().describe_queue(&found.1.native)).await?;
-        details["message_bytes"] = it.message_bytes.map_or(it.bytes, |bytes| bytes.total).into();
+        details["message_bytes"] = it.message_bytes.total.into();
         details["message_stats"] = statistics.message_stats(&[&it.trend]);
         found.2 = Some(Status {
             trend: it.trend,
@@ -175,7 +175,7 @@ pub(crate) async fn get(call: &RequestContext, host: &str, name: &str) -> Result
             moving: it.moving,
             held: it.held,
             consumers: it.consumers,
-            bytes: it.message_bytes,
+            bytes: Some(it.message_bytes),
         });
     }
     let (_, queue, status) = found;

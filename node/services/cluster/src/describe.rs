@@ -409,7 +409,7 @@ fn replica_state(
     let Some(here) = here.filter(|_| !placement.lost.contains(&voter)) else {
         return ReplicaState::Rebuilding;
     };
-    leadership.lag(here, report.catching_up).map_or(ReplicaState::CaughtUp, ReplicaState::Behind)
+    leadership.lag(here).map_or(ReplicaState::CaughtUp, ReplicaState::Behind)
 }
 
 fn count(number: usize) -> u32 {

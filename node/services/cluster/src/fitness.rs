@@ -62,7 +62,7 @@ pub(crate) struct Judgment(Mutex<State>);
 struct State {
     own: Fitness,
     /// Each report with the time of its request. Unlike the survey, this keeps the last report of
-    /// an unreachable node. That of an earlier release is empty.
+    /// an unreachable node.
     peers: BTreeMap<NodeId, (Instant, Fitness)>,
     /// The minority that has been slow for the longest time.
     slow_nodes: Vec<NodeId>,

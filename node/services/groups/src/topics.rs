@@ -115,7 +115,7 @@ impl Topics for CatalogTopics<'_> {
 type Matcher = Box<dyn Fn(&str) -> bool>;
 
 /// Compiles a pattern; returns `None` if it is invalid.
-pub(crate) fn matcher(pattern: &Pattern) -> Option<Matcher> {
+fn matcher(pattern: &Pattern) -> Option<Matcher> {
     let syntax = match pattern.syntax {
         PatternSyntax::Regex => {
             let whole = format!("^(?:{})$", pattern.text);

@@ -90,7 +90,7 @@ impl Queues {
     ) -> Result<Option<QueueCounts>, kontiki_storage::Error> {
         let (view, space) = replica.view();
         let counts = count(view.as_ref(), space, queue, partition)?;
-        let consumers = Some(consumers_of(self, replica, queue));
+        let consumers = consumers_of(self, replica, queue);
         Ok(counts.map(|counts| QueueCounts { consumers, ..counts }))
     }
 }
@@ -413,7 +413,6 @@ fn scan_messages(
                 acquired: message.acquired,
                 failed: message.failed,
                 first_ms: message.first_acquired_ms,
-                has_more: None,
                 is_qualified: None,
                 append_time_ms: batch.row.append_time,
                 state: standing.number(),
@@ -472,10 +471,10 @@ async fn counts(
     let (shard, time_ms) = (reading.replica.id(), reading.replica.time_ms());
     let parts = states.into_iter().zip(found).zip(ids).map(|((state, counts), id)| {
         let counts = state.and_then(|_| counts.ok_or_else(deleted_error));
-        let consumers = Some(consumers_of(queues, reading.replica, PartitionId(*id)));
+        let consumers = consumers_of(queues, reading.replica, PartitionId(*id));
         let complete = |counts: QueueCounts| {
             let samples = queues.trends.samples((shard, PartitionId(*id)), time_ms, &counts);
-            QueueCounts { consumers, samples: Some(samples), ..counts }
+            QueueCounts { consumers, samples, ..counts }
         };
         counts.map(complete).into()
     });
@@ -530,10 +529,10 @@ fn count(
             purged,
             duplicates,
         ],
-        consumers: None,
-        processing: Some([failed, processing_ms, timed]),
-        samples: None,
-        message_bytes: Some([state.bytes, state.leased_bytes]),
+        consumers: QueueConsumers::default(),
+        processing: [failed, processing_ms, timed],
+        samples: Vec::new(),
+        message_bytes: [state.bytes, state.leased_bytes],
         limit_usage: partition.kind.queue().map(|settings| state.limit_usage(settings).into()),
     }))
 }

@@ -37,8 +37,7 @@ impl Router {
         self.pipeline(shard).lock().commit_time.duration + round_trip.unwrap_or_default()
     }
 
-    /// Whether the shard checks the order of the commands in flight. A replica that runs an older
-    /// release then stops before it reaches them.
+    /// Whether the shard checks the order of the commands in flight.
     #[must_use]
     pub fn checks_order(&self, shard: ShardId) -> bool {
         self.pipeline(shard).lock().window.is_checked

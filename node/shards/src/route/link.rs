@@ -225,7 +225,6 @@ impl Stream {
             timeout_ms: millis(left).max(1),
             expiry_ms: request.expiry(now).map_or(0, |within| millis(within).max(1)),
             defer_ms: request.options.deferred_until.map_or(0, |until| millis(until - now)),
-            ack: 0,
             brings: request.options.brings.map(wire),
             message_count: match request.options.brings {
                 Some(ConsumerWakeup::Messages(_, count)) => count,

@@ -77,7 +77,7 @@ peer_requests! {
         Request::Attach(attach), Response::Attached(attached) => attached;
     pub FeedPauses(query: super::Positions) -> (Vec<String>, Vec<u64>) =
         Request::FeedPauses(query),
-        Response::FeedPauses(reasons, missed) => (reasons, missed.unwrap_or_default());
+        Response::FeedPauses(reasons, missed) => (reasons, missed);
     pub FeedDemand(feed: u64) -> () = Request::FeedDemand(feed), Response::Recorded => ();
     pub Receive(receive: super::Receive) -> Vec<DeliveredMessage> =
         Request::Receive(receive), Response::Received(messages) => messages;

@@ -5,7 +5,7 @@ use minicbor::{Decode, Encode};
 
 use crate::standing::DeliverySender;
 
-/// A request to lease messages of a queue.
+/// A request to lease messages of a queue. The number 16 is reserved.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Receive {
     #[n(0)]
@@ -42,8 +42,7 @@ pub struct Receive {
     /// Describes the client for the history of a tracked queue.
     #[n(11)]
     pub recipient: Option<String>,
-    /// The number of messages that the consumer can accept in all, if it is served round-robin. A
-    /// node that does not know this field serves receives in arrival order.
+    /// The number of messages that the consumer can accept in all, if it is served round-robin.
     #[n(13)]
     pub credit: Option<u32>,
     /// Whether the rules of SQS apply to this receive.
@@ -55,10 +54,6 @@ pub struct Receive {
     /// The key, epoch and [`unseen_from`](Attachment::unseen_from) of a connected consumer.
     #[n(15)]
     pub attachment: Option<(u64, u32, u64)>,
-    /// Sent only by version 0.2. True if a leader of that version has kept leases for this receive,
-    /// which the consumer's node must then return.
-    #[n(16)]
-    pub continues: Option<bool>,
     /// Whether the gateway renews the leases for its client.
     #[n(17)]
     pub is_renewed: Option<bool>,
@@ -83,7 +78,7 @@ pub struct Consumer {
     pub consumer: String,
     #[n(2)]
     pub event: ConsumerEvent,
-    /// `None` if the event is `Declared`, or from an earlier release.
+    /// `None` if the event is `Declared`.
     #[n(3)]
     pub attachment: Option<Attachment>,
 }
@@ -149,6 +144,8 @@ pub struct Peek {
 }
 
 /// One message in a response. Its record is in one of the response's payloads.
+///
+/// The number 10 is reserved.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct DeliveredMessage {
     #[n(0)]
@@ -177,9 +174,6 @@ pub struct DeliveredMessage {
     /// The time of the first delivery, in milliseconds since 1970.
     #[n(9)]
     pub first_ms: Option<i64>,
-    /// Set only by version 0.2, and only in response to [`continues`](Receive::continues).
-    #[n(10)]
-    pub has_more: Option<bool>,
     /// Whether the message's webhook id identifies its cluster. Set only for push links and moves.
     #[n(11)]
     pub is_qualified: Option<bool>,
@@ -206,23 +200,21 @@ pub struct QueueCounts {
     pub end_offset: u64,
     #[n(7)]
     pub totals: [u64; 8],
-    /// The queue's consumers. `None` if unknown, or if the responding node runs an earlier release.
     #[n(8)]
-    pub consumers: Option<QueueConsumers>,
-    /// The totals `failed`, `processing_ms` and `timed`. `None` from an earlier release.
+    pub consumers: QueueConsumers,
+    /// The totals `failed`, `processing_ms` and `timed`.
     #[n(9)]
-    pub processing: Option<[u64; 3]>,
-    /// Recent and current counters with their times, for rates. `None` from an earlier release.
+    pub processing: [u64; 3],
+    /// Recent and current counters with their times, for rates.
     #[n(10)]
-    pub samples: Option<Vec<(i64, [u64; 5])>>,
-    /// The size of all messages, and of the leased ones. `None` from an earlier release.
+    pub samples: Vec<(i64, [u64; 5])>,
+    /// The size of all messages, and of the leased ones.
     #[n(11)]
-    pub message_bytes: Option<[u64; 2]>,
-    /// The messages and bytes that count toward the limits. `None` from an earlier release.
+    pub message_bytes: [u64; 2],
+    /// The messages and bytes that count toward the limits.
     #[n(12)]
     pub limit_usage: Option<[u64; 2]>,
-    /// The expired messages that a grace period keeps. `None` if there are none, or from an earlier
-    /// release.
+    /// The expired messages that a grace period keeps. `None` if there are none.
     #[n(13)]
     pub held: Option<u64>,
     /// The dead letters that have no target. `None` if there are none.
@@ -231,7 +223,7 @@ pub struct QueueCounts {
 }
 
 /// The state of a queue's consumers.
-#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
 pub struct QueueConsumers {
     /// The number of consumers.
     #[n(0)]

@@ -135,7 +135,7 @@ pub struct AttachResponse {
     #[n(0)]
     pub other: Option<u32>,
     /// A fencing token for a consumer that has just acquired the subscription, higher than that of
-    /// any earlier consumer. Older releases omit it.
+    /// any earlier consumer.
     #[n(1)]
     pub generation: Option<u64>,
 }

@@ -22,19 +22,6 @@ fn requests() -> [(Request, &'static str); 3] {
     ]
 }
 
-#[test]
-fn an_earlier_release_reads_a_count_as_a_lookup_of_its_offset() {
-    #[derive(Debug, PartialEq, Decode)]
-    enum Released {
-        #[n(3)]
-        Offset(#[n(0)] u64),
-    }
-    for counting in [Counting::UpTo(9), Counting::Back(2, Isolation::Filtered)] {
-        let bytes = encode(&OffsetSpec::Offset(5, Some(counting)));
-        assert_eq!(decode::<Released>(&bytes), Ok(Released::Offset(5)));
-    }
-}
-
 fn responses() -> [(Response, &'static str); 3] {
     // The expected bytes contain this exact text, so it is spelled out in case the wording changes.
     let detail = "this node doesn't lead it: ask node 3".to_owned();
@@ -134,7 +121,7 @@ fn transaction_envelopes_are_frozen() {
 }
 
 #[test]
-fn receives_of_earlier_releases_name_no_consumer() {
+fn receive_encodings_are_frozen() {
     let bytes = [1, 0x82, 3, 0x81, 0x84, 7, 10, 0, 5];
     let receive = Receive { queue: 7, max: 10, lease_ms: 0, wait_ms: 5, ..Receive::default() };
     let request = Request::Receive(receive.clone());
@@ -157,22 +144,17 @@ fn receives_of_earlier_releases_name_no_consumer() {
 }
 
 #[test]
-fn a_partition_error_round_trips() {
-    let error = Error { retry_after_ms: 5, ..Error::not_leader("it", Some(NodeId(3))) };
-    assert_eq!(Error::from(PartFailure::from(error.clone())), error);
+fn reserved_fields_are_encoded_as_null() {
+    let receive = Receive { is_renewed: Some(true), ..Receive::default() };
+    assert_eq!(hex(&encode(&receive)), format!("019200000000{}f5", "f6".repeat(13)));
+    assert_eq!(decode::<Receive>(&encode(&receive)), Ok(receive));
 }
 
 #[test]
-fn an_earlier_release_ignores_the_position_in_an_error() {
-    #[derive(Debug, PartialEq, Decode)]
-    struct Released {
-        #[n(4)]
-        retry_after_ms: u32,
-    }
-    let error = Error { retry_after_ms: 5, resume_at: Some(7), ..Error::stopping() };
-    let bytes = encode(&PartFailure::from(error.clone()));
-    assert_eq!(decode::<Released>(&bytes), Ok(Released { retry_after_ms: 5 }));
-    assert_eq!(decode::<PartFailure>(&bytes).map(Error::from), Ok(error));
+fn a_partition_error_round_trips() {
+    let not_leader = Error::not_leader("it", Some(NodeId(3)));
+    let error = Error { retry_after_ms: 5, resume_at: Some(7), ..not_leader };
+    assert_eq!(Error::from(PartFailure::from(error.clone())), error);
 }
 
 #[test]
@@ -243,10 +225,9 @@ fn subscription_encodings_are_frozen() {
 }
 
 #[test]
-fn waits_for_replicas_and_deliveries_are_frozen() {
+fn waits_for_replicas_and_feeds_are_frozen() {
     let requests = [
         (Request::Replicated { replicas: 3, wait_ms: 4 }, "01821828820304"),
-        (Request::AwaitDeliveries { queue: 7, messages: 8, wait_ms: 9 }, "0182182983070809"),
         (Request::FeedDemand(7), "018218348107"),
     ];
     for (request, frozen) in requests {

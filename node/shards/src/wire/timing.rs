@@ -11,9 +11,7 @@ impl Request {
             Self::Fetch(fetch) => fetch.wait_ms,
             Self::Receive(receive) => receive.wait_ms,
             Self::Select(select) => select.wait_ms,
-            Self::ReadEvents { wait_ms, .. }
-            | Self::Replicated { wait_ms, .. }
-            | Self::AwaitDeliveries { wait_ms, .. } => *wait_ms,
+            Self::ReadEvents { wait_ms, .. } | Self::Replicated { wait_ms, .. } => *wait_ms,
             Self::Offsets(_)
             | Self::Sizes(_)
             | Self::Expiring(_)
@@ -47,9 +45,7 @@ impl Request {
             Self::Fetch(fetch) => fetch.wait_ms = wait_ms,
             Self::Receive(receive) => receive.wait_ms = wait_ms,
             Self::Select(select) => select.wait_ms = wait_ms,
-            Self::ReadEvents { wait_ms: own, .. }
-            | Self::Replicated { wait_ms: own, .. }
-            | Self::AwaitDeliveries { wait_ms: own, .. } => {
+            Self::ReadEvents { wait_ms: own, .. } | Self::Replicated { wait_ms: own, .. } => {
                 *own = wait_ms;
             }
             Self::Offsets(_)

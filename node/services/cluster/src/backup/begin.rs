@@ -252,21 +252,11 @@ async fn call_peer<T: PeerResponse>(
 ) -> Result<T, Error> {
     let mut response = match tokio::time::timeout(timeout, call).await {
         Ok(Ok(response)) => response.into_inner(),
-        Ok(Err(status)) => return Err(status_error(node, &status)),
+        Ok(Err(status)) => return Err(Error::unreachable(node, status.message())),
         Err(_) => return Err(Error::unreachable(node, "request timed out")),
     };
     match response.failure() {
         Some(failure) => Err(failure.into()),
         None => Ok(response),
     }
-}
-
-/// Converts the gRPC error of a peer request.
-pub(crate) fn status_error(node: NodeId, status: &Status) -> Error {
-    if status.code() == tonic::Code::Unimplemented {
-        let detail =
-            format!("node {node} runs a release that does not support backups: upgrade it first");
-        return Error::new(Kind::Conflict, Code::BACKUP_FAILED, detail);
-    }
-    Error::unreachable(node, status.message())
 }

@@ -13,7 +13,7 @@ use kontiki_storage::id::{NodeId, ShardId};
 use tokio::sync::mpsc;
 
 use crate::backup::Backups;
-use crate::backup::begin::{backup_id, status_error};
+use crate::backup::begin::backup_id;
 use crate::backup::parts::{self, PartSender};
 
 /// Number of parts to read ahead of the consumer.
@@ -67,8 +67,10 @@ impl Backups {
         let mut peer = peer.ok_or_else(|| Error::unreachable(node, "address unknown"))?;
         let backup = backup.0.to_vec().into();
         let request = ReadCopyRequest { backup, shard: shard.0, after, known, secrets };
-        let response =
-            peer.read_copy(request).await.map_err(|status| status_error(node, &status))?;
+        let response = peer
+            .read_copy(request)
+            .await
+            .map_err(|status| Error::unreachable(node, status.message()))?;
         let mut stream = response.into_inner();
         let (sender, parts) = mpsc::channel(READ_AHEAD);
         let raft = self.node.raft.clone();

@@ -98,13 +98,7 @@ impl Evidence<'_> {
                 self.is_majority(reaching.count() + 1)
             })
         };
-        // An earlier release, which reports no links, cannot use a relay for its own calls.
-        let is_one_way = |link: &Link| {
-            link.relayed
-                && self.recent().any(|(node, _, it)| node == link.node && it.links.is_empty())
-        };
-        let cut = self.links(self.own).filter(|link| is_cut(link) || is_one_way(link));
-        cut.map(|link| link.node).collect()
+        self.links(self.own).filter(|link| is_cut(link)).map(|link| link.node).collect()
     }
 
     /// Whether `node` responds to this node without a relay.
@@ -159,8 +153,7 @@ impl Evidence<'_> {
 
     /// Compares the duration of this node's syncs with that of the others.
     pub(super) fn slow_disk(&self, cpu_ms: u64, was_slow: bool) -> Option<Slowness> {
-        // An earlier release reports no links, and no syncs either.
-        let sync_ms = |report: &Fitness| report.links.first().map(|_| report.sync_ms);
+        let sync_ms = |report: &Fitness| Some(report.sync_ms);
         let slowness = self.compare(self.own, sync_ms, SLOW_DISK, 2 * cpu_ms, was_slow)?;
         Some(Slowness { disk: true, ..slowness })
     }

@@ -6,7 +6,6 @@ use kontiki_proto::node::status_response::{self, shard::Role};
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 
 use super::survey::Reports;
-use crate::leader::CAUGHT_UP_LAG_MAX;
 
 /// A node's report on its replica of a shard.
 type ReplicaReport<'a> = (NodeId, &'a status_response::Shard);
@@ -22,7 +21,7 @@ pub(crate) struct Leadership<'a> {
     /// The leader's node, if there is a leader.
     pub(crate) leader: Option<NodeId>,
     /// Whether the leader is in contact with a quorum. `None` if the leader has not reported since
-    /// its election, or is too old a release to report this.
+    /// its election.
     pub(crate) has_quorum: Option<bool>,
     /// The leader's report on its own replica.
     pub(crate) status: Option<&'a status_response::Shard>,
@@ -32,9 +31,8 @@ pub(crate) struct Leadership<'a> {
 
 impl Leadership<'_> {
     /// Returns the number of entries that a voter lacks, or `None` if it has caught up or there is
-    /// no leader. `u64::MAX` is an unknown lag. `here` is the status that the voter reported, and
-    /// `is_catching_up` whether its node has yet to catch up after a start.
-    pub(crate) fn lag(&self, here: &status_response::Shard, is_catching_up: bool) -> Option<u64> {
+    /// no leader. `u64::MAX` is an unknown lag. `here` is the status that the voter reported.
+    pub(crate) fn lag(&self, here: &status_response::Shard) -> Option<u64> {
         if here.incomplete {
             return Some(u64::MAX);
         }
@@ -43,17 +41,7 @@ impl Leadership<'_> {
         }
         let Some(status) = self.status else { return Some(u64::MAX) };
         let at = status.voters.iter().position(|voter| *voter == here.replica)?;
-        if let Some(lag) = status.lags.get(at) {
-            return (!lag.caught_up).then_some(lag.entries);
-        }
-        // A leader of an earlier release counts only entries, or reports no lag at all. Only the
-        // voter's node knows whether it is still receiving a few large ones.
-        let computed = status.last_index.saturating_sub(here.last_index);
-        let entries = status.behind.get(at).copied().unwrap_or(computed);
-        if entries > CAUGHT_UP_LAG_MAX {
-            return Some(entries);
-        }
-        (is_catching_up && entries > 0).then_some(entries)
+        status.lags.get(at).map_or(Some(u64::MAX), |lag| (!lag.caught_up).then_some(lag.entries))
     }
 }
 
@@ -89,11 +77,7 @@ fn leadership<'a>(statuses: &[ReplicaReport<'a>]) -> Leadership<'a> {
             Leadership { term, leader, has_quorum: None, status: None, size_bytes }
         }
         (None, Some((node, status))) => {
-            let has_quorum = match status.role() {
-                Role::Unspecified => None,
-                Role::LeaderWithoutQuorum => Some(false),
-                Role::Leader | Role::Follower => Some(true),
-            };
+            let has_quorum = Some(status.role() == Role::Leader);
             Leadership { term, leader: Some(*node), has_quorum, status: Some(status), size_bytes }
         }
         (None, None) => Leadership { term, size_bytes, ..Leadership::default() },
@@ -101,11 +85,7 @@ fn leadership<'a>(statuses: &[ReplicaReport<'a>]) -> Leadership<'a> {
 }
 
 fn leads(status: &status_response::Shard) -> bool {
-    match status.role() {
-        Role::Unspecified => status.leader != 0 && status.leader == status.replica,
-        Role::Follower => false,
-        Role::Leader | Role::LeaderWithoutQuorum => true,
-    }
+    matches!(status.role(), Role::Leader | Role::LeaderWithoutQuorum)
 }
 
 #[cfg(test)]
@@ -169,26 +149,16 @@ mod tests {
         assert_eq!(leader_of(&[stale, current]), (Some(2), None));
     }
 
-    #[test]
-    fn an_earlier_release_reports_the_leader_without_quorum_state() {
-        let old = status(1, Role::Unspecified, 5, 1);
-        assert_eq!(leader_of(&[old, status(2, Role::Unspecified, 5, 1)]), (Some(1), None));
-    }
-
-    /// Returns the lags of nodes 1 to 3, whose logs end at index 60.
-    fn lags(leader: Option<&status_response::Shard>, is_catching_up: bool) -> [Option<u64>; 3] {
+    /// Returns the lags of nodes 1 to 3.
+    fn lags(leader: Option<&status_response::Shard>) -> [Option<u64>; 3] {
         let leadership =
             Leadership { leader: Some(NodeId(1)), status: leader, ..Leadership::default() };
-        [1, 2, 3].map(|node| {
-            let here =
-                status_response::Shard { last_index: 60, ..status(node, Role::Follower, 5, 1) };
-            leadership.lag(&here, is_catching_up)
-        })
+        [1, 2, 3].map(|node| leadership.lag(&status(node, Role::Follower, 5, 1)))
     }
 
     fn leader() -> status_response::Shard {
         let voters = vec![replica(1), replica(2), replica(3)];
-        status_response::Shard { voters, last_index: 2_000, ..status(1, Role::Leader, 5, 1) }
+        status_response::Shard { voters, ..status(1, Role::Leader, 5, 1) }
     }
 
     #[test]
@@ -196,21 +166,13 @@ mod tests {
         let lag = |entries, caught_up| status_response::Lag { entries, caught_up };
         let all = vec![lag(0, true), lag(900, true), lag(7, false)];
         let leader = status_response::Shard { lags: all, ..leader() };
-        assert_eq!(lags(Some(&leader), false), [None, None, Some(7)]);
-        assert_eq!(lags(None, false), [None, Some(u64::MAX), Some(u64::MAX)], "not reported yet");
-    }
-
-    #[test]
-    fn under_a_leader_of_an_earlier_release_a_starting_node_must_catch_up_first() {
-        let old = status_response::Shard { behind: vec![0, 7, u64::MAX], ..leader() };
-        assert_eq!(lags(Some(&old), false), [None, None, Some(u64::MAX)]);
-        assert_eq!(lags(Some(&old), true), [None, Some(7), Some(u64::MAX)]);
-        assert_eq!(lags(Some(&leader()), false), [None, Some(1_940), Some(1_940)]);
+        assert_eq!(lags(Some(&leader)), [None, None, Some(7)]);
+        assert_eq!(lags(None), [None, Some(u64::MAX), Some(u64::MAX)], "not reported yet");
     }
 
     #[test]
     fn an_incomplete_replica_has_not_caught_up() {
         let here = status_response::Shard { incomplete: true, ..status(2, Role::Follower, 5, 1) };
-        assert_eq!(Leadership::default().lag(&here, false), Some(u64::MAX));
+        assert_eq!(Leadership::default().lag(&here), Some(u64::MAX));
     }
 }

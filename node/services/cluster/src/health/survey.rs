@@ -118,9 +118,7 @@ impl Cluster {
         let Ok(Ok(response)) = tokio::time::timeout(timeout, peer.status(request)).await else {
             return (node, false);
         };
-        let mut report = response.into_inner();
-        // Earlier releases do not set this field.
-        report.disk_full |= report.low_disk && report.free_bytes < self.0.free_bytes_append_min;
+        let report = response.into_inner();
         let survey = &self.0.health.survey;
         if report.removed {
             *survey.removed.lock().unwrap_or_else(PoisonError::into_inner) = Some(disk);

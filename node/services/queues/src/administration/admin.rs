@@ -102,8 +102,8 @@ pub struct Description {
     pub breaker: BreakerState,
     /// Recent values of the counters, for rates.
     pub trend: Trend,
-    /// The size of the messages, if the leader reported it.
-    pub message_bytes: Option<MessageBytes>,
+    /// The size of the messages.
+    pub message_bytes: MessageBytes,
     /// The messages that count toward `length_max`, if the leader reported them.
     pub counted_messages: Option<u64>,
     /// The bytes that count toward `bytes_max`, if the leader reported them.
@@ -249,19 +249,17 @@ impl Queues {
         let counts = self.queue_counts(name, at.partition, at.shard).await?;
         let [sent, delivered, acknowledged, leases_ended, dropped, moved, purged, duplicates] =
             counts.totals;
-        let [failed, processing_ms, timed] = counts.processing.unwrap_or_default();
+        let [failed, processing_ms, timed] = counts.processing;
         let (trend, message_bytes) = (Trend::of(&counts), MessageBytes::of(&counts));
-        let known = counts.consumers;
-        let number = known.as_ref().map_or(0, |known| known.breaker);
-        let mut breaker = BreakerState::from_number(number);
+        let mut breaker = BreakerState::from_number(counts.consumers.breaker);
         if breaker == BreakerState::Off && queue.breaker().is_some() {
             // A new leader creates the circuit breaker at the first receive. Until then, report it
             // as closed.
             breaker = BreakerState::Closed;
         }
         Ok(Description {
-            consumers: known.as_ref().map_or(0, |known| known.count),
-            active_consumer: known.and_then(|known| known.active),
+            consumers: counts.consumers.count,
+            active_consumer: counts.consumers.active,
             breaker,
             trend,
             message_bytes,

@@ -45,7 +45,7 @@ pub struct QueueListing {
     pub counts: Option<Counts>,
     /// Recent values of the counters, for rates. Present if `counts` is.
     pub trend: Option<Trend>,
-    /// The size of the messages, if the leader reported it.
+    /// The size of the messages. Present if `counts` is.
     pub message_bytes: Option<MessageBytes>,
 }
 
@@ -59,8 +59,9 @@ pub struct MessageBytes {
 }
 
 impl MessageBytes {
-    pub(crate) fn of(counts: &QueueCounts) -> Option<Self> {
-        counts.message_bytes.map(|[total, leased]| Self { total, leased })
+    pub(crate) fn of(counts: &QueueCounts) -> Self {
+        let [total, leased] = counts.message_bytes;
+        Self { total, leased }
     }
 }
 
@@ -123,7 +124,7 @@ impl Queues {
         for (queue, placement) in queues.iter_mut().zip(placements) {
             let counts = placement.and_then(|placement| known.remove(&placement.partition));
             queue.trend = counts.as_ref().map(Trend::of);
-            queue.message_bytes = counts.as_ref().and_then(MessageBytes::of);
+            queue.message_bytes = counts.as_ref().map(MessageBytes::of);
             queue.counts = counts.map(to_counts);
         }
         queues
@@ -173,7 +174,6 @@ fn listed(topic: &Topic) -> Option<(QueueListing, Option<PartitionPlacement>)> {
 
 fn to_counts(counts: QueueCounts) -> Counts {
     let QueueCounts { available, leased, scheduled, moving, held, kept, consumers, .. } = counts;
-    let consumers = consumers.map_or(0, |consumers| consumers.count);
     let (held, kept) = (held.unwrap_or(0), kept.unwrap_or(0));
-    Counts { available, leased, scheduled, moving, held, kept, consumers }
+    Counts { available, leased, scheduled, moving, held, kept, consumers: consumers.count }
 }

@@ -171,7 +171,6 @@ impl Queues {
             fail_at_limit: receive.fail_at_limit.then_some(true),
             sole: receive.attachment.as_ref().and_then(|it| it.is_exclusive.then_some(true)),
             attachment: None,
-            continues: None,
             recipient,
             credit: receive.credit,
             read_ahead: (receive.read_ahead > 0).then_some(receive.read_ahead),

@@ -37,7 +37,6 @@ pub(super) fn to_delivered(grant: &Grant) -> DeliveredMessage {
         acquired: grant.acquired,
         failed: grant.failed,
         first_ms: grant.first_ms,
-        has_more: None,
         is_qualified: None,
         append_time_ms: 0,
         state: 0,

@@ -53,9 +53,8 @@ impl Trend {
         Self(vec![(0, [0, 0, 0, available, 0])])
     }
 
-    /// Without samples, the values count as unchanging.
     pub(crate) fn of(counts: &QueueCounts) -> Self {
-        Self(counts.samples.clone().unwrap_or_else(|| vec![(0, reported(counts))]))
+        Self(counts.samples.clone())
     }
 
     /// Returns the time of the current values, in milliseconds since 1970; 0 if unknown.

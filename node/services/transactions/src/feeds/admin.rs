@@ -245,7 +245,7 @@ impl Feeds {
         let missed: Vec<u64> = missed.await?;
         let key = |id: &u64| PositionKey { partition: PartitionId(*id), subscription };
         let reasons = request.partitions.iter().map(|id| self.statuses.reason(key(id)));
-        Ok(Response::FeedPauses(reasons.collect(), Some(missed)).into())
+        Ok(Response::FeedPauses(reasons.collect(), missed).into())
     }
 }
 

@@ -91,12 +91,10 @@ fn a_silent_link_is_relayed_by_a_node_with_direct_links_to_both_ends() {
 }
 
 #[test]
-fn a_relayed_link_to_an_earlier_release_stays_cut() {
+fn a_relayed_link_is_not_cut() {
     let mut nodes = Nodes::new(3);
     nodes.link(1, 2).relayed = true;
     assert!(nodes.seen_by(1).cut_nodes().is_empty());
-    *nodes.report(2) = Fitness::default();
-    assert_eq!(nodes.seen_by(1).cut_nodes(), [2]);
 }
 
 #[test]
@@ -194,7 +192,7 @@ fn the_last_node_of_a_failed_cluster_is_not_isolated() {
     assert!(isolated(|_| {}));
     assert!(!isolated(|nodes| nodes.link(1, 3).closed = true), "node 3 has exited");
     assert!(!isolated(|nodes| nodes.silence(3, 2, 50_000)), "node 2 had failed before");
-    assert!(!isolated(|nodes| nodes.report(3).links.clear()), "an earlier release");
+    assert!(!isolated(|nodes| nodes.report(3).links.clear()), "node 3 has no links");
 }
 
 #[test]

@@ -154,7 +154,6 @@ async fn load(
             payload: 0,
             number: 0,
             first_ms: None,
-            has_more: None,
             is_qualified: None,
         })
         .collect();

@@ -85,7 +85,7 @@ impl Feeds {
         let ((at, settings), deadline) = (self.queues.queue(queue)?, Instant::now() + TIMEOUT);
         let counts = self.queues.follow_counts(at.partition, at.shard, deadline).await?;
         // A full queue would refuse the unit of work, which then has cost commits.
-        let [bytes, leased_bytes] = counts.message_bytes.unwrap_or_default();
+        let [bytes, leased_bytes] = counts.message_bytes;
         let is_near_limit =
             u64::try_from(settings.bytes_max).is_ok_and(|max| bytes > max - max / 4);
         if is_near_limit || bytes >= leased_bytes + WAITING_BYTES_MAX {
