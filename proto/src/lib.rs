@@ -1,7 +1,6 @@
 //! Generated code for Kontiki's gRPC APIs (written by `tests/generated.rs`).
 //!
-//! [`latest`] is the public API; the `.proto` files in `proto/kontiki/v1` document every field.
-//! [`v1`] is the subset that keeps Rust programs compiling across releases.
+//! [`v1`] is the public API; the `.proto` files in `proto/kontiki/v1` document every field.
 //! [`node`] is used only between the nodes of a cluster. The only hand-written code is [`details`],
 //! which carries a typed error in a gRPC status, [`codec`], which encodes messages, `unary`,
 //! the transport that unary methods share, and the [`isolation`] metadata.
@@ -17,18 +16,11 @@ pub mod isolation;
 #[doc(hidden)]
 pub mod unary;
 
-/// The public API, `kontiki.v1`, with all fields, enum values and methods.
+/// The public API, `kontiki.v1`.
 ///
 /// Any type here can be extended, so end struct literals with `..Default::default()` and struct
-/// patterns with `..`, and give matches a wildcard arm. A type is the same as in [`v1`] only until
-/// it is extended. Server traits can get methods, and are implemented without `#[async_trait]`.
-pub mod latest {
-    pub use crate::v1::*;
-    include!("../generated/kontiki.v1.latest.rs");
-}
-
-/// The public API, `kontiki.v1`, without the additions that would break Rust programs: only
-/// `#[non_exhaustive]` types are extended. [`latest`] has the rest.
+/// patterns with `..`, and give matches a wildcard arm. Server traits can get methods, and are
+/// implemented without `#[async_trait]`.
 pub mod v1 {
     include!("../generated/kontiki.v1.rs");
 }

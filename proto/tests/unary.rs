@@ -3,10 +3,10 @@
 use std::task::{Context, Poll, Waker};
 
 use bytes::Bytes;
-use kontiki_proto::latest::requests_client::RequestsClient;
-use kontiki_proto::latest::requests_server::{Requests, RequestsServer};
-use kontiki_proto::latest::{ReplyRequest, ReplyResponse, RequestRequest, RequestResponse};
 use kontiki_proto::unary::{self, Method};
+use kontiki_proto::v1::requests_client::RequestsClient;
+use kontiki_proto::v1::requests_server::{Requests, RequestsServer};
+use kontiki_proto::v1::{ReplyRequest, ReplyResponse, RequestRequest, RequestResponse};
 use tonic::{Code, GrpcMethod, Request, Response, Status};
 
 struct Echo;

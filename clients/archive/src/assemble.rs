@@ -59,7 +59,7 @@ fn next_file<E>(
         if rows.is_empty() {
             break;
         }
-        builder.push(&BackupPart { crc: checksum(&rows), rows, last: false });
+        builder.push(&BackupPart { crc: checksum(&rows), rows, last: false, ..Default::default() });
     }
     Ok((builder.len() > 0).then_some(builder))
 }

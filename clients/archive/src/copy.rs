@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
-use kontiki_client::{latest, v1};
+use kontiki_client::v1;
 
 use crate::base::Base;
 use crate::create::Purpose;
@@ -183,10 +183,10 @@ impl Pass<'_> {
     async fn read(
         &self,
         shard: &v1::BackupShard,
-        page: &[latest::KnownRange],
+        page: &[v1::KnownRange],
         writer: &mut ShardWriter,
     ) -> Result<Result<(), Option<kontiki_client::Error>>, Error> {
-        let request = latest::ReadBackupRequest {
+        let request = v1::ReadBackupRequest {
             backup_id: self.cut.header.backup_id.clone(),
             shard: shard.shard,
             node_id: shard.node_id,
@@ -194,7 +194,7 @@ impl Pass<'_> {
             known: page.to_vec(),
             secrets: self.plan.purpose == Purpose::Standby { secrets: true },
         };
-        let mut parts = self.cut.admin.latest().read_backup(request).await?;
+        let mut parts = self.cut.admin.read_backup(request).await?;
         while self.lost.get().is_none() {
             let part = match parts.next().await {
                 Ok(Some(part)) if checksum(&part.rows) == part.crc => part,

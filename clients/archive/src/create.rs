@@ -3,7 +3,7 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use kontiki_client::{Admin, latest, v1};
+use kontiki_client::{Admin, v1};
 
 use crate::base::{self, Base};
 use crate::contents::Contents;
@@ -107,12 +107,12 @@ pub(crate) async fn create_as(
     };
     let copied = unless(interrupt, copy).await;
     cut.end().await;
-    draft.fenced_ms = cut.fenced_ms;
+    draft.fenced_ms = cut.header.fenced_ms;
     draft.finish(copied).await
 }
 
 /// Returns, for each member of a cluster, whether the node or its volume encrypts the data.
-pub fn encrypted_members(cluster: &latest::DescribeClusterResponse) -> impl Iterator<Item = bool> {
+pub fn encrypted_members(cluster: &v1::DescribeClusterResponse) -> impl Iterator<Item = bool> {
     let members = cluster.nodes.iter().filter(|it| it.state != i32::from(v1::NodeState::Removed));
     members.map(|it| it.volume_encrypted || !it.encryption_key_id.is_empty())
 }
@@ -123,7 +123,7 @@ async fn check_encryption(admin: &Admin, target: &Target) -> Result<(), Error> {
     if target.key().is_some() || target.allows_unencrypted {
         return Ok(());
     }
-    let cluster = admin.latest().describe_cluster(latest::DescribeClusterRequest {}).await?;
+    let cluster = admin.describe_cluster(v1::DescribeClusterRequest {}).await?;
     if encrypted_members(&cluster).any(|is_encrypted| is_encrypted) {
         let text = "the cluster's data is encrypted, but the backup would not be: pass --key-file \
                     (see `kontiki key generate`), or --allow-unencrypted";
@@ -148,8 +148,7 @@ async fn unless<T>(
 /// # Errors
 /// The cluster is unreachable.
 pub async fn record(admin: &Admin, manifest: &Manifest) -> Result<(), Error> {
-    let mut request = v1::RecordBackupRequest::default();
-    request.time_ms = manifest.time_ms;
+    let request = v1::RecordBackupRequest { time_ms: manifest.time_ms };
     admin.record_backup(request).await?;
     Ok(())
 }

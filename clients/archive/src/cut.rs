@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use kontiki_client::{Admin, codes, latest, v1};
+use kontiki_client::{Admin, codes, v1};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -25,8 +25,6 @@ pub(crate) fn is_temporary(error: &kontiki_client::Error) -> bool {
 pub(crate) struct Cut<'a> {
     pub admin: &'a Admin,
     pub header: v1::BeginBackupResponse,
-    /// The time at which a planned switch fenced the cluster.
-    pub fenced_ms: Option<i64>,
     /// The nodes that have the copies.
     pub node_ids: Vec<u32>,
     keep_alive: JoinHandle<()>,
@@ -34,32 +32,13 @@ pub(crate) struct Cut<'a> {
 
 impl<'a> Cut<'a> {
     pub(crate) async fn begin(admin: &'a Admin) -> Result<Self, Error> {
-        let latest::BeginBackupResponse {
-            backup_id,
-            cluster_id,
-            time_ms,
-            feature_level,
-            version,
-            paused_ms,
-            shards,
-            fenced_ms,
-            ..
-        } = admin.latest().begin_backup(v1::BeginBackupRequest {}).await?;
-        let header = v1::BeginBackupResponse {
-            backup_id,
-            cluster_id,
-            time_ms,
-            feature_level,
-            version,
-            paused_ms,
-            shards,
-        };
+        let header = admin.begin_backup(v1::BeginBackupRequest {}).await?;
         let nodes = BTreeSet::from_iter(header.shards.iter().map(|shard| shard.node_id));
         let (backup_id, node_ids) = (header.backup_id.clone(), Vec::from_iter(nodes));
         let request = v1::KeepBackupRequest { backup_id, node_ids: node_ids.clone() };
         let keep_alive = tokio::spawn(keep_alive(admin.clone(), request));
-        let cut = Self { admin, header, fenced_ms, node_ids, keep_alive };
-        if let Err(error) = floor::check(feature_level) {
+        let cut = Self { admin, header, node_ids, keep_alive };
+        if let Err(error) = floor::check(cut.header.feature_level) {
             cut.end().await;
             return Err(error.into());
         }

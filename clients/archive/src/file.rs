@@ -161,7 +161,7 @@ mod tests {
         let payload = (number > 1).then(|| vec![number; 5_000].into());
         let row = BackupRow { key: vec![number].into(), value: vec![7; 9].into(), payload };
         let rows = vec![row; 3];
-        BackupPart { crc: checksum(&rows), rows, last: false }
+        BackupPart { crc: checksum(&rows), rows, last: false, ..Default::default() }
     }
 
     #[test]

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::{Duration, UNIX_EPOCH};
 
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
-use kontiki_client::latest::change_grace_request::Change;
-use kontiki_client::latest::{
+use kontiki_client::v1::change_grace_request::Change;
+use kontiki_client::v1::{
     ChangeGraceRequest, DescribeGraceRequest, DescribeGraceResponse, GracePeriod,
 };
 use kontiki_client::{Admin, Error, v1};
@@ -22,9 +22,10 @@ const CONCURRENCY: usize = 16;
 pub async fn describe(admin: &Admin) -> Result<DescribeGraceResponse, Error> {
     let mut periods: Vec<GracePeriod> = Vec::new();
     loop {
-        let mut request = DescribeGraceRequest::default();
-        request.after = periods.last().map(|it| it.name.clone()).unwrap_or_default();
-        let mut page = admin.latest().describe_grace(request).await?;
+        let request = DescribeGraceRequest {
+            after: periods.last().map(|it| it.name.clone()).unwrap_or_default(),
+        };
+        let mut page = admin.describe_grace(request).await?;
         periods.append(&mut page.periods);
         if !page.more {
             page.periods = periods;
@@ -69,9 +70,8 @@ async fn end(admin: &Admin, topics: Option<&[String]>) -> Result<(), Error> {
         None => vec![Change::EndAll(true)],
     };
     let calls = stream::iter(changes).map(|change| async move {
-        let mut request = ChangeGraceRequest::default();
-        request.change = Some(change);
-        match admin.latest().change_grace(request).await {
+        let request = ChangeGraceRequest { change: Some(change) };
+        match admin.change_grace(request).await {
             Err(error) if error.kind != v1::ErrorKind::NotFound => Err(error),
             Ok(_) | Err(_) => Ok(()),
         }
@@ -136,8 +136,7 @@ mod tests {
 
     #[test]
     fn the_notice_has_the_time_and_the_largest_losses() {
-        let mut all = DescribeGraceResponse::default();
-        all.until_ms = 86_400_000;
+        let mut all = DescribeGraceResponse { until_ms: 86_400_000, ..Default::default() };
         for (name, kind, expiring) in [("a", "topic", 0), ("b", "topic", 1), ("c", "queue", 9)] {
             let mut it = GracePeriod::default();
             (it.name, it.kind) = (name.to_owned(), kind.to_owned());

@@ -48,7 +48,7 @@ pub(crate) fn encode(parts: &[Vec<Hash>]) -> FileBuilder {
     let values = parts.iter().map(|it| Bytes::copy_from_slice(it.as_flattened()));
     let rows = Vec::from_iter(values.map(|value| BackupRow { value, ..BackupRow::default() }));
     let mut builder = FileBuilder::default();
-    builder.push(&BackupPart { crc: checksum(&rows), rows, last: false });
+    builder.push(&BackupPart { crc: checksum(&rows), rows, last: false, ..Default::default() });
     builder
 }
 

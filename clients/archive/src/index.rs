@@ -99,7 +99,7 @@ pub(crate) fn encode(entries: Vec<Entry>) -> FileBuilder {
     };
     let (rows, mut builder) =
         (Vec::from_iter(entries.into_iter().map(row)), FileBuilder::default());
-    builder.push(&BackupPart { crc: checksum(&rows), rows, last: false });
+    builder.push(&BackupPart { crc: checksum(&rows), rows, last: false, ..Default::default() });
     builder
 }
 

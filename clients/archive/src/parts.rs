@@ -73,7 +73,7 @@ impl<'a> PartReader<'a> {
             }
         }
         self.evict(part);
-        Ok(BackupPart { crc: file::checksum(&rows), rows, last: false })
+        Ok(BackupPart { crc: file::checksum(&rows), rows, last: false, ..Default::default() })
     }
 
     /// Keeps the files that are needed soonest after `part`.

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
-use kontiki_client::{Admin, latest, v1};
+use kontiki_client::{Admin, v1};
 
 use crate::changes::{self, Change};
 use crate::create::{Purpose, create_as};
@@ -17,7 +17,7 @@ use crate::restore::parse_backup_id;
 use crate::{BackupState, CreatedBackup, Error, Manifest, SHARD_CONCURRENCY, Target, list};
 
 /// The state of a standby.
-pub type State = latest::DescribeStandbyResponse;
+pub type State = v1::DescribeStandbyResponse;
 
 /// Like [`create_incremental`](crate::create_incremental), for a standby. With `secrets`, the
 /// backup has the users' password hashes and access keys.
@@ -42,7 +42,7 @@ pub async fn create(
 /// # Errors
 /// The cluster is unavailable.
 pub async fn describe(standby: &Admin) -> Result<State, Error> {
-    Ok(standby.latest().describe_standby(latest::DescribeStandbyRequest::default()).await?)
+    Ok(standby.describe_standby(v1::DescribeStandbyRequest::default()).await?)
 }
 
 /// Whether a standby has applied all of its current backup.
@@ -119,9 +119,11 @@ async fn advance(
         }
     }
     let Some(newest) = newest else { return Ok(()) };
-    let mut next = latest::StandbyBackup::default();
-    next.backup_id = parse_backup_id(&newest.backup_id)
-        .ok_or_else(|| Error::Corrupt(vec![format!("invalid backup id in {target}")]))?;
+    let mut next = v1::StandbyBackup {
+        backup_id: parse_backup_id(&newest.backup_id)
+            .ok_or_else(|| Error::Corrupt(vec![format!("invalid backup id in {target}")]))?,
+        ..Default::default()
+    };
     let time_ms_min = state.backup.as_ref().map_or(0, |at| at.time_ms.saturating_add(1));
     (next.cluster_id, next.time_ms) = (newest.cluster_id.clone(), newest.time_ms.max(time_ms_min));
     next.shard_count = u32::try_from(newest.shards.len().saturating_sub(1)).unwrap_or(u32::MAX);
@@ -136,7 +138,7 @@ async fn advance(
 ///
 /// # Errors
 /// The standby has moved on or is applying the backup, or is unavailable.
-pub async fn promote(standby: &Admin, backup: &latest::StandbyBackup) -> Result<(), Error> {
+pub async fn promote(standby: &Admin, backup: &v1::StandbyBackup) -> Result<(), Error> {
     let shards = follow(standby, backup, 0).await?;
     if !shards.iter().all(|shard| shard.finished) {
         let backup_id = backup.backup_id.clone();
@@ -148,18 +150,17 @@ pub async fn promote(standby: &Admin, backup: &latest::StandbyBackup) -> Result<
 /// Makes `backup` the standby's current one, and returns the progress of all its shards.
 async fn follow(
     standby: &Admin,
-    backup: &latest::StandbyBackup,
+    backup: &v1::StandbyBackup,
     feature_level: u32,
 ) -> Result<Vec<v1::RestoredShard>, Error> {
-    let mut request = latest::FollowBackupRequest::default();
+    let mut request = v1::FollowBackupRequest::default();
     (request.backup, request.feature_level) = (Some(backup.clone()), feature_level);
     loop {
-        let shards = standby.latest().follow_backup(request.clone()).await?.shards;
+        let shards = standby.follow_backup(request.clone()).await?.shards;
         if !shards.is_empty() {
             return Ok(shards);
         }
-        let mut grow = v1::AddShardsRequest::default();
-        grow.total = backup.shard_count;
+        let grow = v1::AddShardsRequest { total: backup.shard_count, ..Default::default() };
         standby.add_shards(grow).await?;
     }
 }
@@ -189,7 +190,7 @@ impl Follower<'_> {
         })
     }
 
-    async fn apply(&self, backup: &latest::StandbyBackup) -> Result<(), Error> {
+    async fn apply(&self, backup: &v1::StandbyBackup) -> Result<(), Error> {
         let next = Reader::open(self.target, Some(self.name_of(&backup.backup_id)?)).await?;
         let level = next.manifest.feature_level;
         // Planned and read first, so that an unreadable backup leaves the previous one promotable.
@@ -236,14 +237,14 @@ impl Follower<'_> {
         }
         stream::iter(uploads).buffer_unordered(SHARD_CONCURRENCY).try_collect::<()>().await?;
         let request = v1::FinishRestoreRequest { backup_id: backup.backup_id, shards: progress };
-        self.standby.latest().complete_backup(request).await?;
+        self.standby.complete_backup(request).await?;
         Ok(())
     }
 
     /// Returns the changes of each shard of `next`.
     async fn plan(
         &self,
-        backup: &latest::StandbyBackup,
+        backup: &v1::StandbyBackup,
         next: &Reader<'_>,
     ) -> Result<Vec<Vec<Change>>, Error> {
         let (mut base, mut plans) = (None, Vec::new());
@@ -259,7 +260,7 @@ impl Follower<'_> {
     /// Sends the changes of a shard, except the first `applied`.
     async fn upload(
         &self,
-        backup: &latest::StandbyBackup,
+        backup: &v1::StandbyBackup,
         (reader, shard): (&Reader<'_>, &ShardFiles),
         changes: Vec<Change>,
         mut applied: u64,
@@ -275,11 +276,12 @@ impl Follower<'_> {
                 None => v1::BackupPart::default(),
             };
             let (backup_id, shard) = (backup.backup_id.clone(), shard.shard);
-            let mut request = latest::ReplaceRangeRequest::default();
-            request.part =
-                Some(v1::RestorePartRequest { backup_id, shard, part: number, rows, crc });
-            (request.after, request.last_key) = (after, last_key);
-            applied = self.standby.latest().replace_range(request).await?.parts;
+            let request = v1::ReplaceRangeRequest {
+                part: Some(v1::RestorePartRequest { backup_id, shard, part: number, rows, crc }),
+                after,
+                last_key,
+            };
+            applied = self.standby.replace_range(request).await?.parts;
         }
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! Names the restored users of which a backup does not tell whether they are local.
 
-use kontiki_client::latest::{ListUsersRequest, UserDescription, UserOrigin};
+use kontiki_client::v1::{ListUsersRequest, UserDescription, UserOrigin};
 use kontiki_client::{Admin, Error};
 
 /// Returns all users of the cluster, sorted by name.
@@ -11,7 +11,7 @@ pub async fn all(admin: &Admin) -> Result<Vec<UserDescription>, Error> {
     let mut users: Vec<UserDescription> = Vec::new();
     loop {
         let after = users.last().map(|last| last.name.clone()).unwrap_or_default();
-        let page = admin.latest().list_users(ListUsersRequest { after, limit: 0 }).await?;
+        let page = admin.list_users(ListUsersRequest { after, limit: 0 }).await?;
         users.extend(page.users);
         if !page.more {
             return Ok(users);

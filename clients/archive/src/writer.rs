@@ -3,7 +3,7 @@
 mod stored;
 
 use bytes::Bytes;
-use kontiki_client::{latest, v1};
+use kontiki_client::v1;
 
 use self::stored::{Location, StoredRows};
 use crate::Error;
@@ -116,7 +116,7 @@ impl ShardWriter {
     }
 
     /// Returns the next known ranges, as many as fit into one request.
-    pub(crate) fn next_page(&self) -> Vec<latest::KnownRange> {
+    pub(crate) fn next_page(&self) -> Vec<v1::KnownRange> {
         let (rest, mut bytes) = (&self.known.entries[self.known_until(&self.after)..], 0);
         let fitting = rest.iter().take(PAGE_RANGES).take_while(|it| {
             let fits = bytes < PAGE_BYTES;
@@ -124,18 +124,17 @@ impl ShardWriter {
             fits
         });
         let range = |entry: &Entry| {
-            let mut range = latest::KnownRange::default();
-            range.last_key = entry.last_key.clone();
-            // No rows have an empty digest, so the node sends them.
-            range.digest =
-                if self.is_excluded(entry) { Bytes::new() } else { entry.digest.clone() };
-            range
+            v1::KnownRange {
+                last_key: entry.last_key.clone(),
+                // No rows have an empty digest, so the node sends them.
+                digest: if self.is_excluded(entry) { Bytes::new() } else { entry.digest.clone() },
+            }
         };
         fitting.map(range).collect()
     }
 
     /// Records that the stream for `page` is complete. Returns whether the shard is too.
-    pub(crate) fn end_page(&mut self, page: &[latest::KnownRange]) -> bool {
+    pub(crate) fn end_page(&mut self, page: &[v1::KnownRange]) -> bool {
         let end = page.last().map(|it| &it.last_key).filter(|key| !key.is_empty());
         match (end, self.entries.last_mut()) {
             (Some(end), _) => self.after = end.clone(),
@@ -146,7 +145,7 @@ impl ShardWriter {
     }
 
     /// Adds the known part with this range, which is unchanged.
-    pub(crate) fn reuse(&mut self, range: &latest::KnownRange) {
+    pub(crate) fn reuse(&mut self, range: &v1::KnownRange) {
         let mut end = self.known.entries.len();
         if !range.last_key.is_empty() {
             (end, self.after) = (self.known_until(&range.last_key), range.last_key.clone());
@@ -166,7 +165,7 @@ impl ShardWriter {
     pub(crate) async fn add(
         &mut self,
         draft: &Draft<'_>,
-        part: latest::BackupPart,
+        part: v1::BackupPart,
     ) -> Result<(), Error> {
         let Some(last) = part.rows.last() else { return Ok(()) };
         // As slices, these would keep the whole received message in memory.
@@ -194,7 +193,12 @@ impl ShardWriter {
         self.entries.push(Entry { last_key, digest, rows: hashes.len() as u64, content });
         if !new_rows.is_empty() {
             let crc = checksum(&new_rows);
-            self.builder.push(&v1::BackupPart { rows: new_rows, crc, last: false });
+            self.builder.push(&v1::BackupPart {
+                rows: new_rows,
+                crc,
+                last: false,
+                ..Default::default()
+            });
             self.hashes.push(new_hashes);
         }
         let is_small = self.composes && (self.has_base || self.has_small_files);

@@ -122,8 +122,7 @@ mod tests {
 
     #[test]
     fn an_event_that_was_not_converted_is_not_decoded() {
-        let mut event = v1::Event::default();
-        event.r#type = "Closed".to_owned();
+        let mut event = v1::Event { r#type: "Closed".to_owned(), ..Default::default() };
         assert_eq!(decode_event(&event), Ok(Event::Closed));
         event.convert_error = "No converter found".to_owned();
         assert!(decode_event::<Event>(&event).is_err());

@@ -26,7 +26,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_client::{Admin, latest};
+use kontiki_client::{Admin, v1};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -79,9 +79,9 @@ struct Selection {
 #[derive(Default)]
 struct Mirrors {
     /// Those that are not promoted.
-    all: BTreeMap<String, latest::Mirror>,
+    all: BTreeMap<String, v1::Mirror>,
     /// These include deleted ones.
-    promoted: BTreeMap<String, latest::Mirror>,
+    promoted: BTreeMap<String, v1::Mirror>,
     time_ms: i64,
 }
 
@@ -109,7 +109,7 @@ impl Mirrors {
     }
 
     /// Returns a mirror that the link with this id has promoted.
-    fn promoted_by(&self, id: u32) -> Option<&latest::Mirror> {
+    fn promoted_by(&self, id: u32) -> Option<&v1::Mirror> {
         self.promoted.values().find(|it| it.cutover.as_ref().is_some_and(|it| it.link == id))
     }
 }
@@ -231,10 +231,9 @@ impl Migration {
     /// Returns the selected mirrors of one source cluster, or of all.
     async fn mirrors(&self, cluster_id: Option<&str>) -> Result<Mirrors, Error> {
         let (mut all, mut promoted) = (BTreeMap::new(), BTreeMap::new());
-        let mut request = latest::ListMirrorsRequest::default();
-        request.deleted = true;
+        let mut request = v1::ListMirrorsRequest { deleted: true, ..Default::default() };
         loop {
-            let page = self.destination.latest().list_mirrors(request.clone()).await?;
+            let page = self.destination.list_mirrors(request.clone()).await?;
             for mirror in page.mirrors {
                 request.after.clone_from(&mirror.topic);
                 let is_own = cluster_id.is_none_or(|id| source::cluster_of(&mirror.source) == id);

@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use kontiki_client::{Client, latest, v1};
+use kontiki_client::{Client, v1};
 use tokio::sync::watch;
 
 pub(crate) use self::config::Section;
@@ -165,9 +165,9 @@ impl Push {
         if let Some(feed) = self.feed.as_ref().filter(|_| is_starting) {
             Box::pin(self.create_feed(feed)).await?;
         }
-        let request = latest::DescribeQueueRequest { queue: self.queue.clone() };
-        let latest::DescribeQueueResponse { settings, kept, .. } =
-            self.client.admin().latest().describe_queue(request).await?;
+        let request = v1::DescribeQueueRequest { queue: self.queue.clone() };
+        let v1::DescribeQueueResponse { settings, kept, .. } =
+            self.client.admin().describe_queue(request).await?;
         let is_set = |name: &str| settings.get(name).is_some_and(|value| !value.is_empty());
         if kept.is_none() && !is_set("dead_letter") && !is_set("dead_letter_exchange") {
             return Err(Error::Conflict(format!(

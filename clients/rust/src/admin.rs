@@ -1,7 +1,6 @@
 //! The admin client: one method for each call of the gRPC API.
 
-use kontiki_proto::{latest, v1};
-use latest::backup_client::BackupClient as LatestBackupClient;
+use kontiki_proto::v1;
 use v1::backup_client::BackupClient;
 use v1::queue_client::QueueClient;
 
@@ -41,122 +40,23 @@ macro_rules! queue_calls {
 }
 
 macro_rules! calls {
-    (impl $admin:ident using $api:ident;
-     $($(#[$doc:meta])* $service:ident $retry:ident
+    ($($(#[$doc:meta])* $service:ident $retry:ident
        $name:ident($request:ident) -> $response:ident;)*) => {
-        impl $admin {$(
+        impl Admin {$(
             $(#[$doc])*
             ///
             /// # Errors
             /// Returns the node's error if the request is rejected, UNAVAILABLE if no node can
             /// serve it within `retry_timeout_ms`, or UNKNOWN if it may have taken effect.
-            pub async fn $name(&self, request: $api::$request) -> Result<$api::$response, Error> {
-                let method = $api::$service::methods::$name;
+            pub async fn $name(&self, request: v1::$request) -> Result<v1::$response, Error> {
+                let method = v1::$service::methods::$name;
                 self.client.call(RetryPolicy::$retry).unary(method, request).await
             }
         )*}
     };
 }
 
-/// The calls of [`Admin`] whose messages have more fields in [`latest`]. Created by
-/// [`Admin::latest`].
-#[derive(Debug, Clone)]
-pub struct LatestAdmin {
-    client: Client,
-}
-
-impl Admin {
-    /// Returns the calls that use the types of [`latest`].
-    #[must_use]
-    pub fn latest(&self) -> LatestAdmin {
-        LatestAdmin { client: self.client.clone() }
-    }
-}
-
 calls! {
-    impl LatestAdmin using latest;
-    /// Like [`Admin::describe_cluster`], and reports halted replicas and replica moves.
-    cluster_client Always describe_cluster(DescribeClusterRequest) -> DescribeClusterResponse;
-    /// Returns the queues, groups, subscriptions and transactions that need attention.
-    cluster_client Always diagnose(DiagnoseRequest) -> DiagnoseResponse;
-    /// Like [`Admin::describe_queue`], and reports held messages and the usage of limits.
-    queue_client Always describe_queue(DescribeQueueRequest) -> DescribeQueueResponse;
-    /// Like [`Admin::list_queues`], and counts held messages.
-    queue_client Always list_queues(ListQueuesRequest) -> ListQueuesResponse;
-    /// Like [`Admin::begin_backup`], and reports whether a planned switch has fenced the cluster.
-    backup_client Always begin_backup(BeginBackupRequest) -> BeginBackupResponse;
-    /// Selects the replica moves that the cluster starts by itself.
-    cluster_client Always set_autopilot(SetAutopilotRequest) -> SetAutopilotResponse;
-    /// Starts moving a partition, a queue or an event store to another shard.
-    cluster_client IfNoEffect move_partition(MovePartitionRequest) -> MovePartitionResponse;
-    /// Returns the unfinished partition moves, or the last move of each partition of one topic.
-    cluster_client Always list_partition_moves(ListPartitionMovesRequest)
-        -> ListPartitionMovesResponse;
-    /// Cancels running partition moves.
-    cluster_client Always cancel_partition_moves(CancelPartitionMovesRequest)
-        -> CancelPartitionMovesResponse;
-    /// Starts the moves that spread partitions evenly over the shards, or only returns the plan.
-    cluster_client IfNoEffect rebalance_partitions(RebalancePartitionsRequest)
-        -> RebalancePartitionsResponse;
-    /// Like [`Admin::list_users`], and reports each user's origin.
-    access_client Always list_users(ListUsersRequest) -> ListUsersResponse;
-    /// Like [`Admin::delete_user`], and names the user's feeds, which are now paused.
-    access_client IfNoEffect delete_user(DeleteUserRequest) -> DeleteUserResponse;
-    /// Declares a user local or external.
-    access_client Always set_user_origin(SetUserOriginRequest) -> SetUserOriginResponse;
-    /// Like [`Admin::add_rule`], with all permissions and resource types.
-    access_client Always add_rule(AddRuleRequest) -> AddRuleResponse;
-    /// Like [`Admin::list_rules`], and reports each rule's resource type as a `ResourceKind`.
-    access_client Always list_rules(ListRulesRequest) -> ListRulesResponse;
-    /// Returns whether a login has a permission on a resource, and why.
-    access_client Always check_permission(CheckPermissionRequest) -> CheckPermissionResponse;
-    /// Like [`Admin::describe_topic`], and reports each partition's last stable offset.
-    topics_client Always describe_topic(DescribeTopicRequest) -> DescribeTopicResponse;
-    /// Like [`Admin::list_offsets`], with an isolation level and queries for the last records.
-    log_client Always list_offsets(ListOffsetsRequest) -> ListOffsetsResponse;
-    /// Gives up a record batch of which no replica has an intact copy.
-    log_client IfNoEffect skip_damaged(SkipDamagedRequest) -> SkipDamagedResponse;
-    /// Returns the backup that a standby holds or is applying.
-    backup_client Always describe_standby(DescribeStandbyRequest) -> DescribeStandbyResponse;
-    /// Begins or resumes applying a backup to a standby.
-    backup_client Always follow_backup(FollowBackupRequest) -> BeginRestoreResponse;
-    /// Makes a key range of a standby's shard equal to the rows of a backup.
-    backup_client Always replace_range(ReplaceRangeRequest) -> RestorePartResponse;
-    /// Reports that a standby has all parts of its backup.
-    backup_client Always complete_backup(FinishRestoreRequest) -> FinishRestoreResponse;
-    /// Takes one step of a planned switch from a primary to its standby.
-    backup_client Always switch_primary(SwitchPrimaryRequest) -> SwitchPrimaryResponse;
-    /// Returns one page of the grace periods of restored or promoted data.
-    backup_client Always describe_grace(DescribeGraceRequest) -> DescribeGraceResponse;
-    /// Ends grace periods, or lets a queue deliver its expired messages.
-    backup_client Always change_grace(ChangeGraceRequest) -> ChangeGraceResponse;
-    /// Returns the definitions of topics, queues and other objects.
-    definitions_client Always export_definitions(ExportDefinitionsRequest)
-        -> ExportDefinitionsResponse;
-    /// Validates definitions, and returns the changes that make the cluster match them.
-    definitions_client Always plan_definitions(PlanDefinitionsRequest) -> PlanDefinitionsResponse;
-    /// Makes one change of a plan.
-    definitions_client Always apply_definition(ApplyDefinitionRequest) -> ApplyDefinitionResponse;
-    /// Creates a mirror of a Kafka topic, or updates its partitions and configs.
-    mirrors_client Always sync_mirror(SyncMirrorRequest) -> SyncMirrorResponse;
-    /// Returns one page of mirrors.
-    mirrors_client Always list_mirrors(ListMirrorsRequest) -> ListMirrorsResponse;
-    /// Copies a range of a partition's offsets to a mirror.
-    mirrors_client Always append_mirror(AppendMirrorRequest) -> AppendMirrorResponse;
-    /// Copies committed offsets of a consumer group from the source of mirrors.
-    mirrors_client Always copy_offsets(CopyOffsetsRequest) -> CopyOffsetsResponse;
-    /// Like [`Admin::describe_group`], and reports which offsets a link has copied.
-    groups_client Always describe_group(DescribeGroupRequest) -> DescribeGroupResponse;
-    /// Makes a mirror an ordinary topic.
-    mirrors_client Always promote_mirror(PromoteMirrorRequest) -> PromoteMirrorResponse;
-    /// Omits the record at which a feed is paused because its queue refuses that record.
-    feeds_client IfNoEffect skip_feed_record(SkipFeedRecordRequest) -> SkipFeedRecordResponse;
-    /// Gives a feed another owner. The feed keeps its positions.
-    feeds_client Always set_feed_owner(SetFeedOwnerRequest) -> SetFeedOwnerResponse;
-}
-
-calls! {
-    impl Admin using v1;
     /// Creates a topic.
     topics_client IfNoEffect create_topic(CreateTopicRequest) -> CreateTopicResponse;
     /// Changes settings of a topic.
@@ -174,6 +74,10 @@ calls! {
     feeds_client IfNoEffect create_feed(CreateFeedRequest) -> CreateFeedResponse;
     /// Returns the definition and progress of a feed.
     feeds_client Always describe_feed(DescribeFeedRequest) -> DescribeFeedResponse;
+    /// Omits the record at which a feed is paused because its queue refuses that record.
+    feeds_client IfNoEffect skip_feed_record(SkipFeedRecordRequest) -> SkipFeedRecordResponse;
+    /// Gives a feed another owner. The feed keeps its positions.
+    feeds_client Always set_feed_owner(SetFeedOwnerRequest) -> SetFeedOwnerResponse;
 
     /// Adds a schema to a subject as its next version, or returns the version that already has it.
     schemas_client Always register_schema(RegisterSchemaRequest) -> RegisterSchemaResponse;
@@ -271,6 +175,8 @@ calls! {
 
     /// Returns the nodes and shards of the cluster.
     cluster_client Always describe_cluster(DescribeClusterRequest) -> DescribeClusterResponse;
+    /// Returns the queues, groups, subscriptions and transactions that need attention.
+    cluster_client Always diagnose(DiagnoseRequest) -> DiagnoseResponse;
     /// Adds a node to the cluster.
     cluster_client IfNoEffect add_node(AddNodeRequest) -> AddNodeResponse;
     /// Starts removing a node from the cluster. Its shards move to other nodes first.
@@ -286,6 +192,19 @@ calls! {
     cluster_client Always add_shards(AddShardsRequest) -> AddShardsResponse;
     /// Spreads shards and leaderships evenly over the nodes, or only returns the plan.
     cluster_client IfNoEffect rebalance(RebalanceRequest) -> RebalanceResponse;
+    /// Selects the replica moves that the cluster starts by itself.
+    cluster_client Always set_autopilot(SetAutopilotRequest) -> SetAutopilotResponse;
+    /// Starts moving a partition, a queue or an event store to another shard.
+    cluster_client IfNoEffect move_partition(MovePartitionRequest) -> MovePartitionResponse;
+    /// Returns the unfinished partition moves, or the last move of each partition of one topic.
+    cluster_client Always list_partition_moves(ListPartitionMovesRequest)
+        -> ListPartitionMovesResponse;
+    /// Cancels running partition moves.
+    cluster_client Always cancel_partition_moves(CancelPartitionMovesRequest)
+        -> CancelPartitionMovesResponse;
+    /// Starts the moves that spread partitions evenly over the shards, or only returns the plan.
+    cluster_client IfNoEffect rebalance_partitions(RebalancePartitionsRequest)
+        -> RebalancePartitionsResponse;
     /// Raises the cluster's feature level. All nodes must run a release that supports it.
     cluster_client Always raise_feature_level(RaiseFeatureLevelRequest)
         -> RaiseFeatureLevelResponse;
@@ -305,6 +224,39 @@ calls! {
     backup_client Always restore_part(RestorePartRequest) -> RestorePartResponse;
     /// Completes a restore. The cluster then serves the restored data.
     backup_client Always finish_restore(FinishRestoreRequest) -> FinishRestoreResponse;
+    /// Returns the backup that a standby holds or is applying.
+    backup_client Always describe_standby(DescribeStandbyRequest) -> DescribeStandbyResponse;
+    /// Begins or resumes applying a backup to a standby.
+    backup_client Always follow_backup(FollowBackupRequest) -> BeginRestoreResponse;
+    /// Makes a key range of a standby's shard equal to the rows of a backup.
+    backup_client Always replace_range(ReplaceRangeRequest) -> RestorePartResponse;
+    /// Reports that a standby has all parts of its backup.
+    backup_client Always complete_backup(FinishRestoreRequest) -> FinishRestoreResponse;
+    /// Takes one step of a planned switch from a primary to its standby.
+    backup_client Always switch_primary(SwitchPrimaryRequest) -> SwitchPrimaryResponse;
+    /// Returns one page of the grace periods of restored or promoted data.
+    backup_client Always describe_grace(DescribeGraceRequest) -> DescribeGraceResponse;
+    /// Ends grace periods, or lets a queue deliver its expired messages.
+    backup_client Always change_grace(ChangeGraceRequest) -> ChangeGraceResponse;
+
+    /// Returns the definitions of topics, queues and other objects.
+    definitions_client Always export_definitions(ExportDefinitionsRequest)
+        -> ExportDefinitionsResponse;
+    /// Validates definitions, and returns the changes that make the cluster match them.
+    definitions_client Always plan_definitions(PlanDefinitionsRequest) -> PlanDefinitionsResponse;
+    /// Makes one change of a plan.
+    definitions_client Always apply_definition(ApplyDefinitionRequest) -> ApplyDefinitionResponse;
+
+    /// Creates a mirror of a Kafka topic, or updates its partitions and configs.
+    mirrors_client Always sync_mirror(SyncMirrorRequest) -> SyncMirrorResponse;
+    /// Returns one page of mirrors.
+    mirrors_client Always list_mirrors(ListMirrorsRequest) -> ListMirrorsResponse;
+    /// Copies a range of a partition's offsets to a mirror.
+    mirrors_client Always append_mirror(AppendMirrorRequest) -> AppendMirrorResponse;
+    /// Copies committed offsets of a consumer group from the source of mirrors.
+    mirrors_client Always copy_offsets(CopyOffsetsRequest) -> CopyOffsetsResponse;
+    /// Makes a mirror an ordinary topic.
+    mirrors_client Always promote_mirror(PromoteMirrorRequest) -> PromoteMirrorResponse;
 
     /// Looks up offsets. Partitions fail individually, so check every result.
     log_client Always list_offsets(ListOffsetsRequest) -> ListOffsetsResponse;
@@ -313,6 +265,8 @@ calls! {
     log_client Always init_producer(InitProducerRequest) -> InitProducerResponse;
     /// Deletes the records below an offset. Partitions fail individually, so check every result.
     log_client Always delete_records(DeleteRecordsRequest) -> DeleteRecordsResponse;
+    /// Gives up a record batch of which no replica has an intact copy.
+    log_client IfNoEffect skip_damaged(SkipDamagedRequest) -> SkipDamagedResponse;
     /// Sends a single produce request, without batching, sequence numbers or retries of failed
     /// partitions. Intended for tools and tests. Partitions fail individually, so check every
     /// result.
@@ -320,6 +274,41 @@ calls! {
     /// Sends a single fetch request, without prefetching. Intended for tools and tests. Partitions
     /// fail individually, so check every result.
     log_client Always fetch(FetchRequest) -> FetchResponse;
+
+    /// Returns the principal that this client is authenticated as.
+    access_client Always who_am_i(WhoAmIRequest) -> WhoAmIResponse;
+    /// Creates a user.
+    access_client IfNoEffect create_user(CreateUserRequest) -> CreateUserResponse;
+    /// Changes the password, roles or limits of a user.
+    access_client Always alter_user(AlterUserRequest) -> AlterUserResponse;
+    /// Changes the given limits of a user and leaves the others unchanged.
+    access_client Always alter_user_limits(AlterUserLimitsRequest) -> AlterUserLimitsResponse;
+    /// Declares a user local or external.
+    access_client Always set_user_origin(SetUserOriginRequest) -> SetUserOriginResponse;
+    /// Deletes a user, and names the user's feeds, which are now paused.
+    access_client IfNoEffect delete_user(DeleteUserRequest) -> DeleteUserResponse;
+    /// Returns one page of users, ordered by name.
+    access_client Always list_users(ListUsersRequest) -> ListUsersResponse;
+    /// Creates an access key. Its secret is returned only once.
+    access_client IfNoEffect
+    create_access_key(CreateAccessKeyRequest) -> CreateAccessKeyResponse;
+    /// Deletes an access key.
+    access_client IfNoEffect
+    delete_access_key(DeleteAccessKeyRequest) -> DeleteAccessKeyResponse;
+    /// Creates a role.
+    access_client IfNoEffect create_role(CreateRoleRequest) -> CreateRoleResponse;
+    /// Deletes a role. The role must not be assigned to any user.
+    access_client IfNoEffect delete_role(DeleteRoleRequest) -> DeleteRoleResponse;
+    /// Returns all roles.
+    access_client Always list_roles(ListRolesRequest) -> ListRolesResponse;
+    /// Adds an access rule.
+    access_client Always add_rule(AddRuleRequest) -> AddRuleResponse;
+    /// Deletes an access rule.
+    access_client IfNoEffect delete_rule(DeleteRuleRequest) -> DeleteRuleResponse;
+    /// Returns all access rules.
+    access_client Always list_rules(ListRulesRequest) -> ListRulesResponse;
+    /// Returns whether a login has a permission on a resource, and why.
+    access_client Always check_permission(CheckPermissionRequest) -> CheckPermissionResponse;
 }
 
 queue_calls! {
@@ -364,9 +353,7 @@ impl Admin {
             })
             .await
     }
-}
 
-impl Admin {
     /// Moves messages of a queue to another queue or back to their source queues, and calls
     /// `progress` with each progress update.
     ///
@@ -446,72 +433,4 @@ impl BackupParts {
     pub async fn next(&mut self) -> Result<Option<v1::BackupPart>, Error> {
         self.0.message().await.map_err(|status| Error::from_status(&status, "the node"))
     }
-}
-
-impl LatestAdmin {
-    /// Like [`Admin::read_backup`], and can skip the rows that an earlier backup has.
-    ///
-    /// # Errors
-    /// Returns an error if the node rejects the request or is unreachable.
-    pub async fn read_backup(
-        &self,
-        request: latest::ReadBackupRequest,
-    ) -> Result<LatestBackupParts, Error> {
-        let bytes_max = self.client.options().message_bytes_max;
-        let read = |channel, mut request: tonic::Request<latest::ReadBackupRequest>| async move {
-            // No timeout: reading a shard can take arbitrarily long.
-            request.metadata_mut().remove("grpc-timeout");
-            let mut backups = LatestBackupClient::new(channel).max_decoding_message_size(bytes_max);
-            backups.read_backup(request).await
-        };
-        self.client.call(RetryPolicy::Always).custom(request, read).await.map(LatestBackupParts)
-    }
-}
-
-/// Like [`BackupParts`], returned by [`LatestAdmin::read_backup`].
-#[derive(Debug)]
-pub struct LatestBackupParts(tonic::Streaming<latest::BackupPart>);
-
-impl LatestBackupParts {
-    /// See [`BackupParts::next`].
-    ///
-    /// # Errors
-    /// Returns an error if the connection breaks or the node fails to read the backup.
-    pub async fn next(&mut self) -> Result<Option<latest::BackupPart>, Error> {
-        self.0.message().await.map_err(|status| Error::from_status(&status, "the node"))
-    }
-}
-
-calls! {
-    impl Admin using v1;
-    /// Returns the principal that this client is authenticated as.
-    access_client Always who_am_i(WhoAmIRequest) -> WhoAmIResponse;
-    /// Creates a user.
-    access_client IfNoEffect create_user(CreateUserRequest) -> CreateUserResponse;
-    /// Changes the password, roles or limits of a user.
-    access_client Always alter_user(AlterUserRequest) -> AlterUserResponse;
-    /// Changes the given limits of a user and leaves the others unchanged.
-    access_client Always alter_user_limits(AlterUserLimitsRequest) -> AlterUserLimitsResponse;
-    /// Deletes a user.
-    access_client IfNoEffect delete_user(DeleteUserRequest) -> DeleteUserResponse;
-    /// Returns one page of users, ordered by name.
-    access_client Always list_users(ListUsersRequest) -> ListUsersResponse;
-    /// Creates an access key. Its secret is returned only once.
-    access_client IfNoEffect
-    create_access_key(CreateAccessKeyRequest) -> CreateAccessKeyResponse;
-    /// Deletes an access key.
-    access_client IfNoEffect
-    delete_access_key(DeleteAccessKeyRequest) -> DeleteAccessKeyResponse;
-    /// Creates a role.
-    access_client IfNoEffect create_role(CreateRoleRequest) -> CreateRoleResponse;
-    /// Deletes a role. The role must not be assigned to any user.
-    access_client IfNoEffect delete_role(DeleteRoleRequest) -> DeleteRoleResponse;
-    /// Returns all roles.
-    access_client Always list_roles(ListRolesRequest) -> ListRolesResponse;
-    /// Adds an access rule.
-    access_client Always add_rule(AddRuleRequest) -> AddRuleResponse;
-    /// Deletes an access rule.
-    access_client IfNoEffect delete_rule(DeleteRuleRequest) -> DeleteRuleResponse;
-    /// Returns all access rules.
-    access_client Always list_rules(ListRulesRequest) -> ListRulesResponse;
 }

@@ -15,7 +15,7 @@
 //!   [`ProducerOptions`] or [`ConsumerOptions`].
 //!
 //! The client requires a Tokio runtime. [`Admin`] uses the request and response types of the gRPC
-//! API, which are in [`v1`]. [`latest`] has the fields that were added to them later.
+//! API, which are in [`v1`].
 
 mod admin;
 mod availability;
@@ -44,7 +44,7 @@ mod tracking;
 pub mod transactions;
 mod worker;
 
-pub use admin::{Admin, BackupParts, LatestAdmin, LatestBackupParts};
+pub use admin::{Admin, BackupParts};
 // Shared with `kontiki-archive`; not part of the supported API.
 #[doc(hidden)]
 pub use backoff::Backoff;
@@ -53,7 +53,7 @@ pub use consumer::{Consumer, ConsumerOptions, Fetched, OutOfRange, Position};
 pub use error::Error;
 pub use group::{Begin, GroupConsumer, GroupEvent, GroupOptions};
 pub use isolation::Isolation;
-pub use kontiki_proto::{codes, latest, v1};
+pub use kontiki_proto::{codes, v1};
 pub use kontiki_records::Compression;
 pub use lookups::Lookups;
 pub use options::Options;

@@ -357,6 +357,7 @@ impl Subscription {
             subscribe: Some(self.subscription_request()),
             credit: self.options.credit,
             acknowledged: Vec::new(),
+            ..Default::default()
         };
         requests.try_send(first).expect("the channel is empty");
         let opened = async {

@@ -34,8 +34,7 @@ impl Client {
         &self,
         queue: &str,
     ) -> Result<v1::DescribeProcessingResponse, Error> {
-        let mut request = v1::DescribeProcessingRequest::default();
-        request.queue = queue.to_owned();
+        let request = v1::DescribeProcessingRequest { queue: queue.to_owned() };
         let send = |channel: Channel, request| async move {
             TrackingClient::new(channel).describe_processing(request).await
         };

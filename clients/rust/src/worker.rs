@@ -273,6 +273,7 @@ impl Client {
             wait_ms: options.wait_ms,
             consumer: options.consumer.clone(),
             priority: options.priority,
+            ..Default::default()
         };
         let admin = self.admin();
         Box::pin(async move { admin.receive(request).await })

@@ -132,7 +132,6 @@ fn not_scripted<T>() -> RpcResult<T> {
     Err(Status::unimplemented("not part of this fake"))
 }
 
-#[tonic::async_trait]
 impl Exchanges for Node {
     type PublishStreamStream = ResponseStream<v1::PublishStreamResponse>;
 

@@ -84,7 +84,6 @@ fn not_scripted<T>() -> Result<Response<T>, Status> {
     Err(Status::unimplemented("not part of this fake"))
 }
 
-#[tonic::async_trait]
 impl PubSub for Node {
     type SubscribeStream = ResponseStream;
 

@@ -144,7 +144,6 @@ type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 macro_rules! not_scripted {
     ($($name:ident($request:ty) -> $response:ty;)*) => {
-        #[tonic::async_trait]
         impl Queue for Node {
             type RedriveStream = ResponseStream<v1::RedriveProgress>;
             type SendStreamStream = ResponseStream<v1::SendStreamResponse>;

@@ -86,8 +86,7 @@ async fn grow_under_load(
         let started = Instant::now();
         progress(&format!("growing to {} nodes and {shards} shards", 3 * args.nodes));
         cluster.join(2 * args.nodes).await?;
-        let mut request = v1::AddShardsRequest::default();
-        request.total = shards;
+        let request = v1::AddShardsRequest { total: shards, ..Default::default() };
         client.admin().add_shards(request).await?;
         rebalance(&client).await?;
         is_done.store(true, Ordering::Relaxed);

@@ -124,7 +124,7 @@ impl Credentials {
             prefix: true,
             ..Default::default()
         };
-        admin.add_rule(v1::AddRuleRequest { rule: Some(rule) }).await?;
+        admin.add_rule(v1::AddRuleRequest { rule: Some(rule), ..Default::default() }).await?;
         let user = v1::CreateUserRequest {
             name: USER.0.to_owned(),
             password: USER.1.to_owned(),

@@ -4,7 +4,7 @@
 
 use futures_util::future::BoxFuture;
 use kontiki_broker::{Error, Session};
-use kontiki_proto::latest as v1;
+use kontiki_proto::v1;
 
 /// Serves the calls that declare objects. `kontiki-definitions` implements it.
 pub trait DefinitionHandler: Sync {

@@ -34,6 +34,7 @@ pub(crate) async fn export(
         version: env!("CARGO_PKG_VERSION").to_owned(),
         paused_ms: 0,
         shards: shards.map(|shard| BackupShard { shard, node_id: 0 }).collect(),
+        ..Default::default()
     };
     let rows_of = |shard: u32| {
         cluster

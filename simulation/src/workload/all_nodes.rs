@@ -90,8 +90,12 @@ pub(super) async fn read(context: Context) {
     let at = target_partition(&context);
     let (context, at) = (&context, &at);
     each_node(context, PAUSE_MS, async |node, _| {
-        let query =
-            Query { topic: at.topic.clone(), partition: at.partition, at: Some(At::Latest(true)) };
+        let query = Query {
+            topic: at.topic.clone(),
+            partition: at.partition,
+            at: Some(At::Latest(true)),
+            ..Default::default()
+        };
         let request = v1::ListOffsetsRequest { queries: vec![query], ..Default::default() };
         let list = async |channel: Channel| LogClient::new(channel).list_offsets(request).await;
         let work = async {

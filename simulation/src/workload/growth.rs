@@ -69,8 +69,7 @@ async fn add_shards(context: &mut Context, present: u32) -> Result<u32, String> 
     let total = present + context.rng.random_range(1..=2);
     let admin = context.client.admin();
     let add = async || {
-        let mut request = v1::AddShardsRequest::default();
-        request.total = total;
+        let request = v1::AddShardsRequest { total, ..Default::default() };
         admin.add_shards(request).await
     };
     // A repeated request must add nothing, which the final count shows.

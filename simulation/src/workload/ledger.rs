@@ -219,7 +219,12 @@ impl Ledger {
     async fn peek(&self, queue: &str) -> Result<Vec<RecordName>, Error> {
         let (mut found, mut from) = (Vec::new(), 0);
         loop {
-            let request = v1::PeekRequest { queue: queue.to_owned(), from, max_messages: 1_000 };
+            let request = v1::PeekRequest {
+                queue: queue.to_owned(),
+                from,
+                max_messages: 1_000,
+                ..Default::default()
+            };
             let page = self.context.client.admin().peek(request).await?;
             let staying = page.messages.iter().filter(|it| it.standing() != Standing::Moving);
             found.extend(staying.filter_map(|it| record::name(Some(&it.message.as_ref()?.body))));

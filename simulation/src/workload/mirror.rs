@@ -10,7 +10,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::try_join3;
 use kontiki_client::v1;
-use kontiki_proto::latest;
 use kontiki_records::{BatchBuilder, Compression, Limits};
 use rand::rngs::SmallRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -39,11 +38,11 @@ struct Mirror {
 }
 
 pub(super) async fn run(mut context: Context) -> Result<(), String> {
-    let mut request = latest::SyncMirrorRequest::default();
+    let mut request = v1::SyncMirrorRequest::default();
     (request.topic, request.source, request.partitions) = (TOPIC.into(), SOURCE.into(), 1);
     // Clock faults must not expire the records after the promotion.
     request.configs.insert("retention.ms".to_owned(), "-1".to_owned());
-    let admin = context.client.admin().latest();
+    let admin = context.client.admin();
     retry(TOPIC, async || admin.sync_mirror(request.clone()).await).await?;
     let seed = context.rng.random();
     let it = Mirror { context, seed, acknowledged: Cell::new(0), is_promoted: Cell::new(false) };
@@ -79,10 +78,10 @@ impl Mirror {
     /// Appends ranges until it has made one attempt after the promotion.
     async fn copy(&self, link: &str) -> Result<(), String> {
         let (mut rng, mut start) = (self.rng(link), 0);
-        let admin = self.context.client.admin().latest();
+        let admin = self.context.client.admin();
         loop {
             sleep(Duration::from_millis(rng.random_range(20..400))).await;
-            let mut request = latest::AppendMirrorRequest::default();
+            let mut request = v1::AppendMirrorRequest::default();
             (request.topic, request.source) = (TOPIC.into(), SOURCE.into());
             request.start = Some(start);
             request.end = start + RANGE_OFFSETS * rng.random_range(1..=2);
@@ -113,9 +112,8 @@ impl Mirror {
                 return Err("a mirror took a producer's record before its promotion".into());
             }
         }
-        let mut request = latest::PromoteMirrorRequest::default();
-        request.topic = TOPIC.into();
-        let admin = self.context.client.admin().latest();
+        let request = v1::PromoteMirrorRequest { topic: TOPIC.into(), ..Default::default() };
+        let admin = self.context.client.admin();
         retry("promotion", async || admin.promote_mirror(request.clone()).await).await?;
         self.is_promoted.set(true);
         let _ = self.context.stop.clone().wait_for(|stop| *stop).await;

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use kontiki_client::v1;
-use kontiki_proto::latest;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom as _;
 use rand::{Rng as _, SeedableRng as _};
@@ -97,15 +96,15 @@ impl Mover<'_> {
         if self.context.stopped() {
             return None;
         }
-        let admin = self.context.client.admin().latest();
-        let mut request = latest::MovePartitionRequest::default();
+        let admin = self.context.client.admin();
+        let mut request = v1::MovePartitionRequest::default();
         (request.topic, request.partition, request.shard) = (at.topic.clone(), at.partition, shard);
         let started = admin.move_partition(request).await.ok()?.partition_move?;
         // Some of these cancellations arrive after the commit.
         if self.rng.random_bool(0.25) {
             let delay_ms_max = 20 << self.rng.random_range(0..6);
             sleep(Duration::from_millis(self.rng.random_range(0..delay_ms_max))).await;
-            let mut request = latest::CancelPartitionMovesRequest::default();
+            let mut request = v1::CancelPartitionMovesRequest::default();
             (request.topic, request.partition) = (at.topic.clone(), Some(at.partition));
             let _ = admin.cancel_partition_moves(request).await;
         }
@@ -114,7 +113,7 @@ impl Mover<'_> {
             if self.context.stopped() {
                 break;
             }
-            let mut request = latest::ListPartitionMovesRequest::default();
+            let mut request = v1::ListPartitionMovesRequest::default();
             request.topic.clone_from(&at.topic);
             let moves = admin.list_partition_moves(request).await.ok()?.moves;
             let mut last = moves.iter().filter(|it| it.partition == at.partition);

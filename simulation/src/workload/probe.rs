@@ -33,6 +33,7 @@ pub(super) async fn list(
         topic: at.topic.clone(),
         partition: at.partition,
         at: Some(if latest { At::Latest(true) } else { At::Earliest(true) }),
+        ..Default::default()
     };
     let request = v1::ListOffsetsRequest { queries: vec![query], ..Default::default() };
     let mut response = client.admin().list_offsets(request).await?;

@@ -100,6 +100,7 @@ async fn receive(
         // Only the queue with a single active consumer needs a consumer id.
         consumer: if is_single { format!("c{}", context.id.0) } else { String::new() },
         priority,
+        ..Default::default()
     };
     let mut receipts = Vec::new();
     let receipts_out = &mut receipts;

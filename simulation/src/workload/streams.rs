@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use kontiki_client::{Error, v1};
-use kontiki_proto::latest::{self, StreamingReceiveRequest, StreamingReceiveResponse};
 use rand::Rng as _;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -16,6 +15,7 @@ use tonic::Streaming;
 use tonic::transport::Channel;
 use v1::queue_client::QueueClient;
 use v1::settlement::{Acknowledged, Extended, Rejected, Released};
+use v1::{StreamingReceiveRequest, StreamingReceiveResponse};
 
 use super::direct::{self, REQUEST_TIMEOUT, failure};
 use super::queue_receive::{delivery, settle};
@@ -223,7 +223,7 @@ impl Session {
             ..StreamingReceiveRequest::default()
         };
         requests.try_send(first).expect("the channel is empty");
-        let mut client = latest::queue_client::QueueClient::new(channel);
+        let mut client = QueueClient::new(channel);
         let opened = client.streaming_receive(ReceiverStream::new(received));
         let opened = timeout(REQUEST_TIMEOUT, opened).await;
         let timed_out = |_| failure(v1::ErrorKind::Unknown, "request timed out");

@@ -12,7 +12,7 @@ mod setup;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
-use kontiki_proto::latest;
+use kontiki_proto::v1;
 use kontiki_simulation::workload::AMQP_QUEUE;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
@@ -170,11 +170,11 @@ fn the_leader_leases_nothing_for_withdrawn_credit() {
             let (mut publisher, mut other) =
                 (Publisher::connect(LEADER).await, Consumer::connect(1).await);
             let (requests, outgoing) = mpsc::channel(1);
-            let empty = latest::StreamingReceiveRequest::default;
+            let empty = v1::StreamingReceiveRequest::default;
             let (queue, credit, priority) = (AMQP_QUEUE.to_owned(), 100, 1);
-            let first = latest::StreamingReceiveRequest { queue, credit, priority, ..empty() };
+            let first = v1::StreamingReceiveRequest { queue, credit, priority, ..empty() };
             requests.send(first).await.unwrap();
-            let mut client = latest::queue_client::QueueClient::new(setup::channel(node).await);
+            let mut client = v1::queue_client::QueueClient::new(setup::channel(node).await);
             let stream = client.streaming_receive(ReceiverStream::new(outgoing)).await;
             let mut stream = stream.unwrap().into_inner();
             sleep(Duration::from_secs(1)).await;
@@ -182,7 +182,7 @@ fn the_leader_leases_nothing_for_withdrawn_credit() {
             publisher.write(load).await;
             assert_eq!(stream.message().await.unwrap().unwrap().messages.len(), 1);
 
-            let withdraw = latest::StreamingReceiveRequest { withdraw_credit: 100, ..empty() };
+            let withdraw = v1::StreamingReceiveRequest { withdraw_credit: 100, ..empty() };
             requests.send(withdraw).await.unwrap();
             assert_eq!(stream.message().await.unwrap().unwrap().withdrawn_credit, Some(99));
             sleep(Duration::from_millis(20)).await;
@@ -313,9 +313,9 @@ fn a_move_takes_few_round_trips() {
     measure(Delay::RoundTrip, 2, async {
         Producer::connect().await.write(Load::bulk(16, 50_000)).await;
         let client = setup::client();
-        let admin = client.admin().latest();
-        let mut request = latest::MovePartitionRequest::default();
-        let mut list = latest::ListPartitionMovesRequest::default();
+        let admin = client.admin();
+        let mut request = v1::MovePartitionRequest::default();
+        let mut list = v1::ListPartitionMovesRequest::default();
         (request.topic, list.topic) = (TOPIC.to_owned(), TOPIC.to_owned());
         let start = Instant::now();
         let started = admin.move_partition(request).await.unwrap().partition_move.unwrap();

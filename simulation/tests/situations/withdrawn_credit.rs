@@ -3,10 +3,8 @@
 use std::time::Duration;
 
 use kontiki_client::v1;
-use kontiki_proto::latest::queue_client::QueueClient;
-use kontiki_proto::latest::{
-    StreamingReceiveRequest as Request, StreamingReceiveResponse as Response,
-};
+use kontiki_proto::v1::queue_client::QueueClient;
+use kontiki_proto::v1::{StreamingReceiveRequest as Request, StreamingReceiveResponse as Response};
 use kontiki_simulation::cluster::{ClientHost, StopMode};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};

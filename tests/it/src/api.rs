@@ -216,7 +216,8 @@ impl Api {
     /// Returns the error of the call or of the partition.
     pub async fn offsets(&self, topic: &str, partition: u32) -> Result<(u64, u64), CallError> {
         use v1::list_offsets_request::{Query, query::At};
-        let query = |at| Query { topic: topic.to_owned(), partition, at: Some(at) };
+        let query =
+            |at| Query { topic: topic.to_owned(), partition, at: Some(at), ..Default::default() };
         let request = v1::ListOffsetsRequest {
             queries: vec![query(At::Earliest(true)), query(At::Latest(true))],
             ..Default::default()

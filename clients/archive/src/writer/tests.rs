@@ -22,8 +22,8 @@ struct Model {
     last: Option<CreatedBackup>,
 }
 
-fn to_part(rows: &[v1::BackupRow]) -> latest::BackupPart {
-    let mut part = latest::BackupPart::default();
+fn to_part(rows: &[v1::BackupRow]) -> v1::BackupPart {
+    let mut part = v1::BackupPart::default();
     (part.digest, part.rows) = (checksum(rows).to_string().into(), rows.to_vec());
     part
 }

@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 
-use kontiki_client::latest;
+use kontiki_client::v1;
 use tokio::time::sleep;
 
 use super::connection::is_refusal;
@@ -119,7 +119,7 @@ impl Migration {
         let mut ranges = Vec::new();
         for (name, topic) in &watched.topics {
             let mut ends = ends.range((name.clone(), 0)..=(name.clone(), u32::MAX));
-            let Some(latest::Mirror { source, cutover, deleted, .. }) = mirrors.promoted.get(name)
+            let Some(v1::Mirror { source, cutover, deleted, .. }) = mirrors.promoted.get(name)
             else {
                 if mirrors.all.contains_key(name) || ends.any(|(_, end)| *end > 0) {
                     let detail = "the promotion did not include it: stop its producers, and \

@@ -7,7 +7,7 @@ use futures_util::future::try_join_all;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{GroupId, ListGroupsRequest, OffsetFetchRequest};
-use kontiki_client::{latest, v1};
+use kontiki_client::v1;
 use tokio::time::Instant;
 
 use super::connection::check;
@@ -44,7 +44,7 @@ type Omitted = BTreeMap<&'static str, Vec<String>>;
 pub(super) struct OffsetCopier {
     copied: BTreeMap<String, (Group, Instant)>,
     /// The mirrors that the copies refer to. A mirror that is created again has no offsets.
-    mirrors: BTreeMap<String, latest::Mirror>,
+    mirrors: BTreeMap<String, v1::Mirror>,
 }
 
 impl OffsetCopier {
@@ -182,9 +182,9 @@ impl Migration {
         let mut request = v1::DescribeGroupRequest { group: name.to_owned(), after: None };
         let mut findings = Vec::new();
         loop {
-            let page = self.destination.latest().describe_group(request.clone()).await?;
+            let page = self.destination.describe_group(request.clone()).await?;
             for it in page.offsets {
-                let latest::GroupLag { topic, partition, offset, committed_ms, copied, .. } = it;
+                let v1::GroupLag { topic, partition, offset, committed_ms, copied, .. } = it;
                 request.after = Some(v1::TopicPartition { topic: topic.clone(), partition });
                 let key = (topic.clone(), partition);
                 let Some(end) = ends.get(&key).filter(|_| committed_ms != 0) else { continue };
@@ -226,7 +226,7 @@ impl Migration {
             if both.is_some_and(|(mirror, it)| {
                 mirror.source == it.source && *partition < mirror.partitions
             }) {
-                let mut copied = latest::CopiedOffset::default();
+                let mut copied = v1::CopiedOffset::default();
                 (copied.topic, copied.partition) = (topic.clone(), *partition);
                 (copied.offset, copied.metadata) = (*offset, metadata.clone());
                 offsets.push(copied);
@@ -234,10 +234,10 @@ impl Migration {
         }
         let mut is_complete = offsets.len() == group.offsets.len();
         for offsets in offsets.chunks(OFFSETS_PER_REQUEST) {
-            let mut request = latest::CopyOffsetsRequest::default();
+            let mut request = v1::CopyOffsetsRequest::default();
             (request.group, request.time_ms) = (name.to_owned(), mirrors.time_ms);
             request.offsets = offsets.to_vec();
-            is_complete &= !self.destination.latest().copy_offsets(request).await?.lowered;
+            is_complete &= !self.destination.copy_offsets(request).await?.lowered;
         }
         Ok(is_complete)
     }

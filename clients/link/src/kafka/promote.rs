@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use kontiki_archive::grace;
-use kontiki_client::latest;
+use kontiki_client::v1;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::checks::Report;
@@ -111,9 +111,9 @@ impl Migration {
             return Err(Error::Conflict("the link has no mirrors: check its topics".to_owned()));
         }
         let promotions = mirrors.promoted.values().map(|mirror| async move {
-            let mut request = latest::PromoteMirrorRequest::default();
+            let mut request = v1::PromoteMirrorRequest::default();
             (request.topic, request.cutover) = (mirror.topic.clone(), mirror.cutover.clone());
-            self.destination.latest().promote_mirror(request).await.map(drop)
+            self.destination.promote_mirror(request).await.map(drop)
         });
         let promotions = stream::iter(Vec::from_iter(promotions)).buffer_unordered(CONCURRENCY);
         let promoted = async {

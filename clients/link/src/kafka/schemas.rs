@@ -153,8 +153,7 @@ impl Registry {
         if find(destination, &key.0, &schema).await? == Some(id) || !context_of(&key.0).is_empty() {
             return Ok(None);
         }
-        let mut request = v1::GetSchemaRequest::default();
-        request.id = id;
+        let request = v1::GetSchemaRequest { id };
         let Some(known) = optional(destination.get_schema(request).await)? else { return Ok(None) };
         let other = known.versions.first().map_or("", |version| &version.subject);
         let is_same = !other.is_empty() && find(destination, other, &schema).await? == Some(id);
@@ -189,8 +188,10 @@ impl SchemaCopier {
             let config: Config = registry.get(path, "").await?.unwrap_or_default();
             let known = self.configs.entry(subject.to_owned()).or_default();
             if config != *known {
-                let mut request = v1::AlterSchemaConfigRequest::default();
-                request.subject = subject.to_owned();
+                let mut request = v1::AlterSchemaConfigRequest {
+                    subject: subject.to_owned(),
+                    ..Default::default()
+                };
                 // An empty value removes a setting that the source no longer has.
                 let removed = known.compatibility_level.as_ref().map(|_| String::new());
                 request.compatibility = config.compatibility_level.clone().or(removed);
@@ -348,8 +349,7 @@ fn context_of(subject: &str) -> &str {
 
 /// Enters the mode IMPORT, or leaves it if `mode` is empty.
 async fn set_mode(destination: &Admin, context: &str, mode: &str) -> Result<(), Error> {
-    let mut request = v1::GetSchemaConfigRequest::default();
-    request.subject = context.to_owned();
+    let request = v1::GetSchemaConfigRequest { subject: context.to_owned() };
     let current = destination.get_schema_config(request).await?.mode;
     if (current == IMPORT) == (mode == IMPORT) {
         return Ok(());

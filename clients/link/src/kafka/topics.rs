@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
-use kontiki_client::{codes, latest, v1};
+use kontiki_client::{codes, v1};
 use tokio::time::Instant;
 
 use super::source::{Cluster, Configs, Topic};
@@ -18,7 +18,7 @@ const CONFIGS_INTERVAL: Duration = Duration::from_secs(30);
 /// The configs that a mirror lacks, each with the reason.
 pub(super) type Skipped = BTreeMap<String, String>;
 
-type Names<'a> = std::collections::btree_map::Keys<'a, String, latest::Mirror>;
+type Names<'a> = std::collections::btree_map::Keys<'a, String, v1::Mirror>;
 
 /// The mirrors that are up to date.
 #[derive(Default)]
@@ -97,12 +97,12 @@ impl Migration {
         mirrors: &Mirrors,
         validate_only: bool,
     ) -> Result<Skipped, Error> {
-        let mut request = latest::SyncMirrorRequest::default();
+        let mut request = v1::SyncMirrorRequest::default();
         (request.topic, request.source) = (name.to_owned(), topic.source.clone());
         request.partitions = u32::try_from(topic.leaders.len()).unwrap_or(u32::MAX);
         request.configs = configs.changed.clone().into_iter().collect();
         request.validate_only = validate_only;
-        match self.destination.latest().sync_mirror(request).await {
+        match self.destination.sync_mirror(request).await {
             Ok(response) => Ok(response.skipped.into_iter().collect()),
             Err(error) if error.code == codes::NOT_A_MIRROR => {
                 let problem = match mirrors.all.get(name) {

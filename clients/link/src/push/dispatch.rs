@@ -295,6 +295,7 @@ impl<'a> Dispatcher<'a> {
                 wait_ms: if self.breaker.is_open() && pending > 0 { 0 } else { WAIT_MS },
                 consumer: self.consumer.clone(),
                 priority: 0,
+                ..Default::default()
             };
             let admin = self.link.client.admin();
             self.calls.push(Box::pin(async move {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kontiki_archive::standby::{self, State};
 use kontiki_archive::{encrypted_members, floor};
-use kontiki_client::{Admin, latest, v1};
+use kontiki_client::{Admin, v1};
 use tokio::time::timeout;
 
 use super::{Standby, check_primary, has_taken_over};
@@ -20,7 +20,7 @@ const NOT_ENCRYPTED: &str = "the primary's disks are encrypted, but the standby'
 /// The state of one of the two clusters.
 struct Side {
     role: &'static str,
-    cluster: latest::DescribeClusterResponse,
+    cluster: v1::DescribeClusterResponse,
     state: State,
     /// Empty if the link may not list them.
     users: Vec<String>,
@@ -28,7 +28,7 @@ struct Side {
 
 impl Side {
     async fn read(role: &'static str, admin: &Admin) -> Result<Self, Error> {
-        let cluster = admin.latest().describe_cluster(Default::default()).await?;
+        let cluster = admin.describe_cluster(Default::default()).await?;
         floor::check(cluster.feature_level)?;
         let state = standby::describe(admin).await?;
         let request = v1::ListUsersRequest { after: String::new(), limit: 10_000 };
@@ -140,8 +140,8 @@ impl Standby {
     }
 
     pub(super) async fn check_encryption(&self) -> Result<(), Error> {
-        let primary = self.primary.admin().latest().describe_cluster(Default::default()).await?;
-        let standby = self.standby.latest().describe_cluster(Default::default()).await?;
+        let primary = self.primary.admin().describe_cluster(Default::default()).await?;
+        let standby = self.standby.describe_cluster(Default::default()).await?;
         if loses_encryption(&primary, &standby) {
             return Err(Error::Conflict(NOT_ENCRYPTED.to_owned()));
         }
@@ -170,8 +170,8 @@ impl Standby {
 }
 
 fn loses_encryption(
-    primary: &latest::DescribeClusterResponse,
-    standby: &latest::DescribeClusterResponse,
+    primary: &v1::DescribeClusterResponse,
+    standby: &v1::DescribeClusterResponse,
 ) -> bool {
     encrypted_members(primary).any(|it| it) && !encrypted_members(standby).all(|it| it)
 }

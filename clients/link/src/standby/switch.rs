@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use kontiki_archive::Error as BackupError;
 use kontiki_archive::standby::{self, State};
-use kontiki_client::latest::{SwitchPrimaryRequest, SwitchStatus, SwitchStep};
+use kontiki_client::v1::{SwitchPrimaryRequest, SwitchStatus, SwitchStep};
 use kontiki_client::{Admin, v1};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -192,7 +192,7 @@ async fn take_step(
     (request.step, request.number) = (step.into(), number);
     primary_id.clone_into(&mut request.primary_id);
     request.standby_id.clone_from(&standby.cluster_id);
-    admin.latest().switch_primary(request).await?;
+    admin.switch_primary(request).await?;
     Ok(())
 }
 

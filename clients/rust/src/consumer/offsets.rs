@@ -41,9 +41,14 @@ pub(crate) async fn find_all(
         topic: topic.to_string(),
         partition: *partition,
         at: Some(at),
+        ..Default::default()
     };
     let queries = partitions.iter().map(query).collect();
-    let request = v1::ListOffsetsRequest { queries, routing: v1::Routing::Forward.into() };
+    let request = v1::ListOffsetsRequest {
+        queries,
+        routing: v1::Routing::Forward.into(),
+        ..Default::default()
+    };
     match client.list_offsets(request).await {
         Ok(response) => {
             let found = response.results.into_iter().map(|result| match result.error {
@@ -66,9 +71,11 @@ async fn query_offset(
 ) -> Result<Option<u64>, Error> {
     let mut retries = Retries::new(client.options());
     loop {
-        let query = Query { topic: topic.to_owned(), partition, at: Some(at) };
+        let query =
+            Query { topic: topic.to_owned(), partition, at: Some(at), ..Default::default() };
         let routing = v1::Routing::Forward.into();
-        let request = v1::ListOffsetsRequest { queries: vec![query], routing };
+        let request =
+            v1::ListOffsetsRequest { queries: vec![query], routing, ..Default::default() };
         let response = client.list_offsets(request).await?;
         let result = response.results.into_iter().next().ok_or_else(|| {
             let message = format!("offset response has no result for {topic}/{partition}");

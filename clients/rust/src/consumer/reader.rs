@@ -243,7 +243,11 @@ impl FetchSession {
 
     fn grant(bytes: u32) -> v1::FetchStreamRequest {
         let request = Some(Request::Credit(Credit { bytes }));
-        v1::FetchStreamRequest { request, format: v1::RecordFormat::Records.into() }
+        v1::FetchStreamRequest {
+            request,
+            format: v1::RecordFormat::Records.into(),
+            ..Default::default()
+        }
     }
 
     /// Returns a request that lets the node send more bytes, once the application has consumed a
@@ -272,7 +276,7 @@ impl FetchSession {
                 self.positions.insert(key, position);
                 let request = Some(Request::Open(Open { partition: Some(partition) }));
                 CommandEffects {
-                    request: Some(v1::FetchStreamRequest { request, format }),
+                    request: Some(v1::FetchStreamRequest { request, format, ..Default::default() }),
                     event: None,
                 }
             }
@@ -287,7 +291,10 @@ impl FetchSession {
                 let next = position.next;
                 let event =
                     Some(ReaderEvent::PartitionClosed { key, generation, next, error: None });
-                CommandEffects { request: Some(v1::FetchStreamRequest { request, format }), event }
+                CommandEffects {
+                    request: Some(v1::FetchStreamRequest { request, format, ..Default::default() }),
+                    event,
+                }
             }
         }
     }

@@ -26,16 +26,16 @@ pub enum Expected {
 
 impl Expected {
     pub(super) fn of(self, stream: String) -> v1::StreamCondition {
-        let mut condition = v1::StreamCondition::default();
-        condition.stream = stream;
-        condition.expected = match self {
-            Self::Any => None,
-            Self::NoStream => Some(WireExpected::NoStream(true)),
-            Self::Exists => Some(WireExpected::Exists(true)),
-            Self::Revision(revision) => Some(WireExpected::Revision(revision)),
-            Self::Count(count) => Some(WireExpected::Count(count)),
-        };
-        condition
+        v1::StreamCondition {
+            stream,
+            expected: match self {
+                Self::Any => None,
+                Self::NoStream => Some(WireExpected::NoStream(true)),
+                Self::Exists => Some(WireExpected::Exists(true)),
+                Self::Revision(revision) => Some(WireExpected::Revision(revision)),
+                Self::Count(count) => Some(WireExpected::Count(count)),
+            },
+        }
     }
 }
 

@@ -79,8 +79,9 @@ async fn run(service: Service, mut jobs: mpsc::Receiver<Job>) {
 }
 
 async fn send(service: &Service, batch: Vec<Job>) {
-    let mut request = v1::AppendBatchRequest::default();
-    request.appends = batch.iter().map(|job| v1::AppendRequest::clone(&job.request)).collect();
+    let request = v1::AppendBatchRequest {
+        appends: batch.iter().map(|job| v1::AppendRequest::clone(&job.request)).collect(),
+    };
     match service.call(RetryPolicy::IfNoEffect).unary(methods::append_batch, request).await {
         Ok(response) => {
             for (job, result) in batch.into_iter().zip(response.results) {

@@ -64,8 +64,7 @@ impl EventStore {
     /// # Errors
     /// Returns the node's error if the name is invalid or belongs to another topic or queue.
     pub async fn create(&self) -> Result<(), Error> {
-        let mut request = v1::CreateStoreRequest::default();
-        request.store = self.name().to_owned();
+        let request = v1::CreateStoreRequest { store: self.name().to_owned() };
         let call = self.service.call(Always).unary(methods::create_store, request);
         call.await.map(|_| ())
     }

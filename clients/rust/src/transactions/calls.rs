@@ -31,8 +31,8 @@ impl Client {
         id: &str,
         decision: Decision,
     ) -> Result<v1::TransactionDescription, Error> {
-        let mut request = v1::DecideTransactionRequest::default();
-        request.transaction_id = id.to_owned();
+        let mut request =
+            v1::DecideTransactionRequest { transaction_id: id.to_owned(), ..Default::default() };
         request.set_decision(match decision {
             Decision::Commit => v1::TransactionDecision::Commit,
             Decision::Abort => v1::TransactionDecision::Abort,
@@ -126,8 +126,7 @@ impl Client {
         &self,
         subject: Subject,
     ) -> Result<v1::DescribeTransactionResponse, Error> {
-        let mut request = v1::DescribeTransactionRequest::default();
-        request.subject = Some(subject);
+        let request = v1::DescribeTransactionRequest { subject: Some(subject) };
         self.call(RetryPolicy::Always).unary(methods::describe, request).await
     }
 

@@ -98,6 +98,5 @@ fn item_result(write: &WireResult, slot: Slot) -> Option<WriteResult> {
                 .map(|last| (last.stream.clone(), last.revision))
                 .collect(),
         }),
-        _ => None,
     }
 }

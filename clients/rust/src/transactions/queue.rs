@@ -172,6 +172,7 @@ impl QueueProcessor {
             wait_ms: self.options.wait_ms,
             consumer: self.options.consumer.clone(),
             priority: self.options.priority,
+            ..Default::default()
         };
         Ok(self.client.admin().receive(request).await?.messages.pop())
     }

@@ -131,8 +131,10 @@ impl RequestBuilder {
             );
             return Err(Error { code: codes::UNIT_TOO_LARGE, ..Error::invalid(message) });
         }
-        let mut unit = v1::Unit::default();
-        unit.writes = self.writes.into_iter().map(|(target, items)| write(target, items)).collect();
+        let unit = v1::Unit {
+            writes: self.writes.into_iter().map(|(target, items)| write(target, items)).collect(),
+            ..Default::default()
+        };
         Ok((unit, self.slots))
     }
 
@@ -166,8 +168,7 @@ impl RequestBuilder {
 }
 
 fn write(target: Target, items: Items) -> v1::UnitWrite {
-    let mut wire = v1::UnitWrite::default();
-    wire.write = Some(match target {
+    let write = match target {
         Target::Partition(topic, partition) => {
             let data =
                 Data::Records(v1::RecordSet { records: items.records, ..Default::default() });
@@ -200,8 +201,8 @@ fn write(target: Target, items: Items) -> v1::UnitWrite {
             Write::Offsets(offsets)
         }
         Target::Store(_) => Write::Append(items.append),
-    });
-    wire
+    };
+    v1::UnitWrite { write: Some(write) }
 }
 
 fn header(Header { name, value }: Header) -> Result<v1::Header, Error> {

@@ -55,8 +55,7 @@ impl IdempotencyKey {
     /// fingerprint.
     #[must_use]
     pub fn new(name: impl Into<String>) -> Self {
-        let mut key = v1::IdempotencyKey::default();
-        key.name = name.into();
+        let key = v1::IdempotencyKey { name: name.into(), ..Default::default() };
         Self(key)
     }
 
@@ -186,8 +185,7 @@ impl Unit {
     /// response above it leaves the outcome unknown.
     pub async fn commit(&self) -> Result<Outcome, Error> {
         let (unit, slots) = self.to_request().await?;
-        let mut request = v1::CommitUnitRequest::default();
-        request.unit = Some(unit);
+        let request = v1::CommitUnitRequest { unit: Some(unit) };
         let is_idempotent = self.key.is_some() || self.store().is_some();
         let policy = if is_idempotent { RetryPolicy::Always } else { RetryPolicy::IfNoEffect };
         let client = &self.client;
@@ -214,8 +212,7 @@ impl Unit {
             return Err(Error::invalid("a prepared unit needs an idempotency key: set one"));
         }
         let (unit, _) = self.to_request().await?;
-        let mut request = v1::PrepareUnitRequest::default();
-        request.unit = Some(unit);
+        let request = v1::PrepareUnitRequest { unit: Some(unit) };
         let (client, policy) = (&self.client, RetryPolicy::IfNoEffect);
         self.check_size(codec::encoded_len(&request))?;
         let send = |channel, request| async move {
@@ -235,12 +232,13 @@ impl Unit {
         offset: v1::GroupOffset,
         expected: Expected,
     ) -> &mut Self {
-        let mut wire = v1::unit_write::Offset::default();
-        wire.offset = Some(offset);
-        wire.expected = match expected {
-            Expected::Any => None,
-            Expected::None => Some(WireExpected::ExpectedNone(true)),
-            Expected::Offset(offset) => Some(WireExpected::ExpectedOffset(offset)),
+        let wire = v1::unit_write::Offset {
+            offset: Some(offset),
+            expected: match expected {
+                Expected::Any => None,
+                Expected::None => Some(WireExpected::ExpectedNone(true)),
+                Expected::Offset(offset) => Some(WireExpected::ExpectedOffset(offset)),
+            },
         };
         self.push(Item::Offset(group.to_owned(), member, wire))
     }

@@ -265,7 +265,6 @@ fn not_scripted<T>() -> Result<Response<T>, Status> {
     Err(Status::unimplemented("not part of this fake"))
 }
 
-#[tonic::async_trait]
 impl Log for Node {
     async fn metadata(
         &self,
@@ -415,6 +414,13 @@ impl Log for Node {
         &self,
         _: Request<v1::FetchRequest>,
     ) -> Result<Response<v1::FetchResponse>, Status> {
+        not_scripted()
+    }
+
+    async fn skip_damaged(
+        &self,
+        _: Request<v1::SkipDamagedRequest>,
+    ) -> Result<Response<v1::SkipDamagedResponse>, Status> {
         not_scripted()
     }
 

@@ -1,8 +1,12 @@
 //! Compile-time checks for the frozen files of `kontiki-client` and `kontiki-cqrs`.
 
 /// Checks at compile time that a struct can be constructed from exactly these fields, with these
-/// types.
+/// types. With `..Default::default()`, it may have more.
 macro_rules! literal {
+    ($($path:ident)::+ { $($field:ident: $type:ty,)* ..Default::default() }) => {
+        const _: fn($($type),*) -> $($path)::+ =
+            |$($field),*| $($path)::+ { $($field,)* ..Default::default() };
+    };
     ($($path:ident)::+ { $($field:ident: $type:ty),* $(,)? }) => {
         const _: fn($($type),*) -> $($path)::+ = |$($field),*| $($path)::+ { $($field),* };
     };
@@ -27,8 +31,7 @@ macro_rules! fields {
     };
 }
 
-/// Checks at compile time that a `#[non_exhaustive]` enum has at least these variants, with these
-/// value types.
+/// Checks at compile time that an enum has at least these variants, with these value types.
 macro_rules! variants {
     ($type:ty { $($variant:ident $(($value:ty))?),* $(,)? }) => {
         const _: fn($type) = |value| {

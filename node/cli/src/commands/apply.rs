@@ -10,7 +10,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use clap::builder::PossibleValuesParser;
-use kontiki_client::{LatestAdmin, latest};
+use kontiki_client::{Admin, v1};
 use kontiki_definitions::{Definition, KINDS};
 use serde_json::{Value, json};
 
@@ -85,16 +85,15 @@ fn kinds() -> PossibleValuesParser {
     PossibleValuesParser::new(KINDS)
 }
 
-fn scope(kinds: Vec<String>, prefix: Option<String>) -> latest::DefinitionScope {
-    let mut scope = latest::DefinitionScope::default();
+fn scope(kinds: Vec<String>, prefix: Option<String>) -> v1::DefinitionScope {
+    let mut scope = v1::DefinitionScope::default();
     (scope.kinds, scope.prefix) = (kinds, prefix.unwrap_or_default());
     scope
 }
 
 pub(super) async fn export(args: ExportArgs, globals: &Globals) -> Result<(), CommandError> {
-    let mut request = latest::ExportDefinitionsRequest::default();
-    request.scope = Some(scope(args.kind, args.prefix));
-    let texts = globals.client()?.admin().latest().export_definitions(request).await?.definitions;
+    let request = v1::ExportDefinitionsRequest { scope: Some(scope(args.kind, args.prefix)) };
+    let texts = globals.client()?.admin().export_definitions(request).await?.definitions;
     let parsed: Result<Vec<_>, _> = texts.iter().map(|text| Definition::from_json(text)).collect();
     let definitions = parsed.map_err(|error| {
         CommandError::failed(error.detail).with_note("use the program of the cluster's release")
@@ -108,13 +107,12 @@ pub(super) async fn export(args: ExportArgs, globals: &Globals) -> Result<(), Co
 
 pub(super) async fn run(args: ApplyArgs, globals: &Globals) -> Result<(), CommandError> {
     let (file, definitions) = File::read(&args.file, args.default_owner)?;
-    let mut request = latest::PlanDefinitionsRequest::default();
-    request.definitions = definitions;
+    let mut request = v1::PlanDefinitionsRequest { definitions, ..Default::default() };
     let may_be_truncated = file.is_empty() && args.prefix.is_none();
     request.prune = args.prune.then(|| scope(args.kind, args.prefix));
-    let admin = globals.client()?.admin().latest();
+    let admin = globals.client()?.admin();
     let plan = admin.plan_definitions(request).await?;
-    let latest::PlanDefinitionsResponse { changes, errors, .. } = &plan;
+    let v1::PlanDefinitionsResponse { changes, errors, .. } = &plan;
     let located =
         errors.iter().map(|it| format!("{}: {}", file.place(it.index, &it.key), it.message));
     file::refuse(&located.collect::<Vec<_>>())?;
@@ -134,7 +132,7 @@ pub(super) async fn run(args: ApplyArgs, globals: &Globals) -> Result<(), Comman
 }
 
 fn require_consent(
-    changes: &[latest::DefinitionChange],
+    changes: &[v1::DefinitionChange],
     allows_data_loss: bool,
     globals: &Globals,
 ) -> Result<(), CommandError> {
@@ -156,7 +154,7 @@ fn require_consent(
 }
 
 /// Returns the command that makes the same change, if that is destructive without dropping data.
-fn equivalent_command(change: &latest::DefinitionChange) -> Option<&'static str> {
+fn equivalent_command(change: &v1::DefinitionChange) -> Option<&'static str> {
     let adds_partitions = change.differences.iter().any(|line| line.starts_with("partitions: "));
     match change.action.as_str() {
         "update" if adds_partitions => Some("topic add-partitions"),
@@ -166,12 +164,12 @@ fn equivalent_command(change: &latest::DefinitionChange) -> Option<&'static str>
 }
 
 async fn execute(
-    admin: &LatestAdmin,
-    changes: &[latest::DefinitionChange],
+    admin: &Admin,
+    changes: &[v1::DefinitionChange],
     file: &File,
 ) -> Result<(), CommandError> {
     for (done, change) in changes.iter().enumerate() {
-        let mut request = latest::ApplyDefinitionRequest::default();
+        let mut request = v1::ApplyDefinitionRequest::default();
         request.definition.clone_from(&change.definition);
         request.delete = change.action == "delete";
         // The consent covers only the changes whose risk was shown.

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use kontiki_client::{
-    Client, Consumer, ConsumerOptions, Fetched, Isolation, OutOfRange, Position, latest, v1,
+    Client, Consumer, ConsumerOptions, Fetched, Isolation, OutOfRange, Position, v1,
 };
 
 use super::conversion::ConversionArgs;
@@ -244,13 +244,11 @@ pub(super) async fn rewind(
     count: u64,
     is_uncommitted: bool,
 ) -> Result<Vec<u64>, CommandError> {
-    use latest::list_offsets_request::{Query, query::At};
-
     let isolation = match is_uncommitted {
         true => v1::IsolationLevel::ReadUncommitted,
         false => v1::IsolationLevel::ReadCommitted,
     };
-    let (admin, mut offsets) = (client.admin().latest(), Vec::with_capacity(ends.len()));
+    let (admin, mut offsets) = (client.admin(), Vec::with_capacity(ends.len()));
     for chunk in ends.chunks(QUERIES_MAX) {
         let queries = chunk.iter().map(|(topic, partition, end)| Query {
             topic: topic.clone(),
@@ -261,7 +259,7 @@ pub(super) async fn rewind(
             before_offset: *end,
         });
         let (queries, isolation) = (queries.collect(), isolation.into());
-        let request = latest::ListOffsetsRequest { queries, routing: 0, isolation };
+        let request = v1::ListOffsetsRequest { queries, routing: 0, isolation };
         let results = admin.list_offsets(request).await?.results;
         for ((topic, partition, end), result) in chunk.iter().zip(results) {
             if let Some(error) = result.error {
@@ -287,8 +285,10 @@ async fn offsets(
             topic: topic.to_owned(),
             partition: *partition,
             at: Some(at),
+            ..Default::default()
         });
-        let request = v1::ListOffsetsRequest { queries: queries.collect(), routing: 0 };
+        let request =
+            v1::ListOffsetsRequest { queries: queries.collect(), routing: 0, ..Default::default() };
         for result in client.list_offsets(request).await?.results {
             if let Some(error) = result.error {
                 let error = CommandError::from(kontiki_client::Error::from(error));

@@ -1,7 +1,7 @@
 //! `kontiki diagnose`: prints the broker's findings, each with its clients and the next step.
 
 use clap::Args;
-use kontiki_client::latest as v1;
+use kontiki_client::v1;
 use serde_json::{Value, json};
 
 use super::output::{self, counted, line};
@@ -29,11 +29,12 @@ pub struct DiagnoseArgs {
 }
 
 pub(super) async fn run(args: DiagnoseArgs, globals: &Globals) -> Result<(), CommandError> {
-    let mut request = v1::DiagnoseRequest::default();
-    request.object = args.object.unwrap_or_default();
-    request.name = args.name.unwrap_or_default();
-    request.limit = args.count;
-    let found = globals.client()?.admin().latest().diagnose(request).await?;
+    let request = v1::DiagnoseRequest {
+        object: args.object.unwrap_or_default(),
+        name: args.name.unwrap_or_default(),
+        limit: args.count,
+    };
+    let found = globals.client()?.admin().diagnose(request).await?;
     if globals.is_json() {
         output::json(&document(&found))?;
     } else {

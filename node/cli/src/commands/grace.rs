@@ -3,8 +3,8 @@
 use clap::{Args, Subcommand};
 use kontiki_archive::grace;
 use kontiki_client::Admin;
-use kontiki_client::latest::change_grace_request::Change;
-use kontiki_client::latest::{ChangeGraceRequest, GracePeriod};
+use kontiki_client::v1::change_grace_request::Change;
+use kontiki_client::v1::{ChangeGraceRequest, GracePeriod};
 use serde_json::json;
 
 use super::{CommandError, Globals, output};
@@ -56,7 +56,7 @@ pub(super) async fn run(command: GraceCommand, globals: &Globals) -> Result<(), 
             (text, json!({ "delivers_expired": true }))
         }
     };
-    admin.latest().change_grace(request).await?;
+    admin.change_grace(request).await?;
     if globals.is_json() { output::json(&document) } else { output::line(&text) }
 }
 

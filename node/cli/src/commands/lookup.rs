@@ -108,10 +108,12 @@ pub(super) async fn list_keys(
     let reader = after.reader(&conversion.apply(client), &topic);
     let with_values = || values.then(|| RecordFormat::for_stdout(Some("\t".to_owned())));
     let format = json.then_some(RecordFormat::Json).or_else(with_values);
-    let mut request = v1::ListRecordsRequest::default();
-    request.prefix = prefix.unwrap_or_default().into();
-    request.start = start.unwrap_or_default().into();
-    request.end = end.unwrap_or_default().into();
+    let mut request = v1::ListRecordsRequest {
+        prefix: prefix.unwrap_or_default().into(),
+        start: start.unwrap_or_default().into(),
+        end: end.unwrap_or_default().into(),
+        ..Default::default()
+    };
     let mut left = max.unwrap_or(u64::MAX);
     while left > 0 {
         request.limit = u32::try_from(left).unwrap_or(PAGE_MAX).min(PAGE_MAX);

@@ -6,8 +6,8 @@ mod rebalance;
 mod wait;
 
 use clap::{Args, value_parser};
-use kontiki_client::latest::PartitionMoveState as State;
-use kontiki_client::{Admin, latest as v1};
+use kontiki_client::v1::PartitionMoveState as State;
+use kontiki_client::{Admin, v1};
 use serde_json::json;
 
 pub(super) use self::rebalance::run as rebalance;
@@ -67,7 +67,7 @@ pub(super) async fn topic(
     }
     if partition.is_none() {
         let request = v1::DescribeTopicRequest { topic: topic.clone() };
-        let count = admin.latest().describe_topic(request).await?.partitions.len();
+        let count = admin.describe_topic(request).await?.partitions.len();
         if count > 1 {
             return Err(CommandError::usage(format!(
                 "topic {topic} has {count} partitions: choose one with --partition, or run \
@@ -104,7 +104,7 @@ async fn start(
     let mut request = v1::MovePartitionRequest::default();
     (request.topic, request.partition) = (topic, partition);
     (request.shard, request.dry_run) = (shard, dry_run);
-    let mut moves = Vec::from_iter(admin.latest().move_partition(request).await?.partition_move);
+    let mut moves = Vec::from_iter(admin.move_partition(request).await?.partition_move);
     if !json {
         let verb = if dry_run { "Would move" } else { "Moving" };
         line(&match moves.first() {
@@ -144,7 +144,7 @@ pub(super) async fn cancel(
     let mut request = v1::CancelPartitionMovesRequest::default();
     (request.topic, request.partition) = selected.unwrap_or_default();
     request.dry_run = dry_run;
-    let moves = admin.latest().cancel_partition_moves(request).await?.moves;
+    let moves = admin.cancel_partition_moves(request).await?.moves;
     if json {
         return output::json(&json!({ "dry_run": dry_run, "moves": print::json(&moves) }));
     }

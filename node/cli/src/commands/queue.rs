@@ -349,6 +349,7 @@ async fn receive(admin: &Admin, args: ReceiveArgs, json: bool) -> Result<(), Com
         wait_ms,
         consumer,
         priority,
+        ..Default::default()
     };
     let messages = match attempt_id {
         None => admin.receive(request).await?.messages,

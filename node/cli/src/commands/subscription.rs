@@ -107,7 +107,7 @@ pub(super) async fn run(
         SubscriptionCommand::SetOwner { subscription, owner } => {
             let mut request = v1::SetFeedOwnerRequest::default();
             (request.subscription, request.user) = (subscription.clone(), owner.clone());
-            admin.latest().set_feed_owner(request).await?;
+            admin.set_feed_owner(request).await?;
             let text = format!("Subscription {subscription} now belongs to {owner}");
             print_result(json, &text, || json!({ "subscription": subscription, "owner": owner }))
         }
@@ -148,7 +148,7 @@ async fn skip(admin: &Admin, args: SkipArgs, json: bool) -> Result<(), CommandEr
     request.subscription.clone_from(&subscription);
     request.topic.clone_from(&topic);
     (request.partition, request.offset) = (partition, offset);
-    admin.latest().skip_feed_record(request).await?;
+    admin.skip_feed_record(request).await?;
     let text = format!("Skipped record {topic}/{partition}/{offset} for {subscription}");
     print_result(json, &text, || {
         json!({

@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use kontiki_client::{Admin, latest, v1};
+use kontiki_client::{Admin, v1};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
@@ -231,8 +231,7 @@ async fn create(admin: &Admin, args: CreateArgs, json: bool) -> Result<(), Comma
 /// Returns the names of the mirrors that are not promoted. They only annotate other output, which
 /// must also work with a release without mirrors, and while the catalog has no leader.
 async fn mirrors(admin: &Admin) -> HashSet<String> {
-    let (mut names, mut request) = (HashSet::new(), latest::ListMirrorsRequest::default());
-    let admin = admin.latest();
+    let (mut names, mut request) = (HashSet::new(), v1::ListMirrorsRequest::default());
     while let Ok(Ok(page)) = timeout(MIRRORS_TIMEOUT, admin.list_mirrors(request.clone())).await {
         names.extend(page.mirrors.iter().filter(|it| !it.promoted).map(|it| it.topic.clone()));
         let Some(last) = page.mirrors.last().filter(|_| page.more) else { break };
@@ -277,7 +276,7 @@ async fn list(admin: &Admin, prefix: String, json: bool) -> Result<(), CommandEr
 }
 
 async fn describe(admin: &Admin, topic: String, json: bool) -> Result<(), CommandError> {
-    let response = admin.latest().describe_topic(v1::DescribeTopicRequest { topic }).await?;
+    let response = admin.describe_topic(v1::DescribeTopicRequest { topic }).await?;
     let is_mirror = Box::pin(mirrors(admin)).await.contains(&response.topic);
     if json {
         return output::json(&describe_json(&response, is_mirror));
@@ -314,7 +313,7 @@ async fn describe(admin: &Admin, topic: String, json: bool) -> Result<(), Comman
     output::table(&head, &rows)
 }
 
-fn describe_json(response: &latest::DescribeTopicResponse, is_mirror: bool) -> Value {
+fn describe_json(response: &v1::DescribeTopicResponse, is_mirror: bool) -> Value {
     let partitions = response.partitions.iter().map(|partition| {
         let info = partition.info.clone().unwrap_or_default();
         json!({
@@ -378,10 +377,10 @@ async fn skip_damaged(
     json: bool,
 ) -> Result<(), CommandError> {
     let SkipDamagedArgs { topic, partition, offset } = args;
-    let mut request = latest::SkipDamagedRequest::default();
+    let mut request = v1::SkipDamagedRequest::default();
     (request.topic, request.partition, request.offset) = (topic.clone(), partition, offset);
-    let latest::SkipDamagedResponse { first_offset, last_offset, records, .. } =
-        admin.latest().skip_damaged(request).await?;
+    let v1::SkipDamagedResponse { first_offset, last_offset, records, .. } =
+        admin.skip_damaged(request).await?;
     let text = format!(
         "Skipped offsets {first_offset} to {last_offset} of {topic}/{partition}; lost records: \
          {records}"

@@ -121,7 +121,7 @@ impl Chaos {
         let addresses = nodes.iter().map(|node| local(node.port)).collect();
         let options = Options { bootstrap: addresses, ..Options::default() };
         let client = Client::secured(options, security.clone()).context("invalid login")?;
-        let admin = client.admin().latest();
+        let admin = client.admin();
         let network = proxy::insert(&mut nodes, ports).await?;
         let mut cluster = Cluster {
             nodes: &nodes,

@@ -4,7 +4,7 @@ use futures_util::future::BoxFuture;
 use kontiki_broker::topics::NewTopic;
 use kontiki_broker::{Error, Session};
 use kontiki_gateway::definitions::DefinitionHandler;
-use kontiki_proto::latest as v1;
+use kontiki_proto::v1;
 
 use crate::{Change, Definition, Note, Owned, Plan, Problem, Scope};
 
@@ -21,9 +21,9 @@ impl DefinitionHandler for Handler {
         Box::pin(async move {
             let scope = scope_from_wire(request.scope.unwrap_or_default());
             let definitions = crate::export(session, &scope).await?;
-            let mut response = v1::ExportDefinitionsResponse::default();
-            response.definitions = definitions.iter().map(Definition::to_json).collect();
-            Ok(response)
+            Ok(v1::ExportDefinitionsResponse {
+                definitions: definitions.iter().map(Definition::to_json).collect(),
+            })
         })
     }
 
@@ -79,9 +79,7 @@ impl DefinitionHandler for Handler {
             let configs = configs.into_iter().collect();
             let (spec, skipped) = kontiki_kafka::mirror_spec(session, (topic, source), &configs)?;
             session.sync_mirror(spec).await?;
-            let mut response = v1::SyncMirrorResponse::default();
-            response.skipped = skipped.into_iter().collect();
-            Ok(response)
+            Ok(v1::SyncMirrorResponse { skipped: skipped.into_iter().collect() })
         })
     }
 }

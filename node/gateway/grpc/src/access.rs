@@ -5,8 +5,8 @@ use kontiki_broker::access::{
     Kind, LoginKind, NewUser, Question, Quota, QuotaChange, ResourceNames, Right, Rights, Rule,
     RuleRow, RuleSubject, User, UserChange, rule_warning,
 };
-use kontiki_proto::latest as v1;
-use kontiki_proto::latest::access_server::Access;
+use kontiki_proto::v1;
+use kontiki_proto::v1::access_server::Access;
 use kontiki_state::catalog::Origin;
 use kontiki_state::catalog::access::ROLES;
 

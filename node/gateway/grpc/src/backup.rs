@@ -10,8 +10,8 @@ use kontiki_broker::backup::{
 };
 use kontiki_broker::topics::grace::GraceRequest;
 use kontiki_gateway::peer_info::PeerInfo;
-use kontiki_proto::latest as v1;
-use kontiki_proto::latest::backup_server::Backup;
+use kontiki_proto::v1;
+use kontiki_proto::v1::backup_server::Backup;
 use kontiki_storage::id::{NodeId, ShardId};
 use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
@@ -126,7 +126,9 @@ async fn change_grace(
         Some(Change::EndQueue(queue)) => GraceRequest::EndQueue(queue),
         Some(Change::EndAll(true)) => GraceRequest::EndAll,
         Some(Change::DeliverExpired(queue)) => GraceRequest::DeliverExpired(queue),
-        Some(_) | None => return Err(Error::invalid("change", "missing", "one of its fields")),
+        Some(Change::EndAll(false)) | None => {
+            return Err(Error::invalid("change", "missing", "one of its fields"));
+        }
     };
     service.session.change_grace(change).await?;
     Ok(v1::ChangeGraceResponse::default())
@@ -260,7 +262,9 @@ async fn switch_primary(
         Ok(v1::SwitchStep::Refuse) => SwitchStep::Refuse,
         Ok(v1::SwitchStep::Lift) => SwitchStep::Lift,
         Ok(v1::SwitchStep::Finish) => SwitchStep::Finish,
-        Ok(_) | Err(_) => return Err(Error::invalid("step", request.step, "a SwitchStep")),
+        Ok(v1::SwitchStep::Unspecified) | Err(_) => {
+            return Err(Error::invalid("step", request.step, "a SwitchStep"));
+        }
     };
     let (primary, standby) = (request.primary_id, request.standby_id);
     service

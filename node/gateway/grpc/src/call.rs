@@ -91,7 +91,7 @@ macro_rules! calls {
         impl $service for $crate::Service {
             $($crate::call::calls! {
                 @method $wrapper $module $method,
-                kontiki_proto::latest::$request, kontiki_proto::latest::$response
+                kontiki_proto::v1::$request, kontiki_proto::v1::$response
             })*
             $($(
                 type $name = $output;

@@ -8,9 +8,9 @@ use kontiki_broker::cluster::{
     AddShards, ClusterDescription, CopyDescription, MoveDescription, NodeDescription, Problem,
     Rebalance, ReplicaDescription, ReplicaState, Severity, ShardDescription,
 };
-use kontiki_proto::latest as v1;
-use kontiki_proto::latest::cluster_server::Cluster;
-use kontiki_proto::latest::rebalance_response::{Move, Transfer};
+use kontiki_proto::v1;
+use kontiki_proto::v1::cluster_server::Cluster;
+use kontiki_proto::v1::rebalance_response::{Move, Transfer};
 use kontiki_state::catalog::{AutopilotMode, NodeState};
 use kontiki_storage::id::{NodeId, ShardId};
 
@@ -103,8 +103,7 @@ async fn add_shards(
 ) -> Result<v1::AddShardsResponse, Error> {
     let v1::AddShardsRequest { total, per_node, dry_run, .. } = request;
     let added = service.session.add_shards_with(AddShards { total, per_node, dry_run }).await?;
-    let mut response = v1::AddShardsResponse::default();
-    response.total = added.total;
+    let mut response = v1::AddShardsResponse { total: added.total, ..Default::default() };
     for planned in added.shards {
         let mut wire = v1::AddedShard::default();
         (wire.shard, wire.nodes) = (planned.shard.0, node_ids_to_wire(planned.nodes));
@@ -178,15 +177,15 @@ fn autopilot_to_wire(mode: AutopilotMode) -> v1::AutopilotMode {
 }
 
 fn move_to_wire(described: MoveDescription) -> v1::ShardMove {
-    let mut wire = v1::ShardMove::default();
-    wire.shard = described.shard.0;
-    wire.from_nodes = node_ids_to_wire(described.from);
-    wire.to_nodes = node_ids_to_wire(described.to);
-    wire.reason = described.reason;
-    wire.started = described.is_started;
-    wire.waits_for = described.waits_for.unwrap_or_default();
-    wire.blocked = described.is_blocked;
-    wire
+    v1::ShardMove {
+        shard: described.shard.0,
+        from_nodes: node_ids_to_wire(described.from),
+        to_nodes: node_ids_to_wire(described.to),
+        reason: described.reason,
+        started: described.is_started,
+        waits_for: described.waits_for.unwrap_or_default(),
+        blocked: described.is_blocked,
+    }
 }
 
 fn description_to_wire(described: ClusterDescription) -> v1::DescribeClusterResponse {
@@ -252,11 +251,10 @@ fn shard_health_to_wire(shard: &ShardDescription) -> v1::ShardHealth {
             halted: matches!(replica.state, ReplicaState::Halted),
         }
     };
-    let copy = |copy: &CopyDescription| {
-        let mut wire = v1::ReplicaCopy::default();
-        wire.node_id = copy.node.0;
-        (wire.sent_bytes, wire.remaining_bytes) = (copy.sent_bytes, copy.remaining_bytes);
-        wire
+    let copy = |copy: &CopyDescription| v1::ReplicaCopy {
+        node_id: copy.node.0,
+        sent_bytes: copy.sent_bytes,
+        remaining_bytes: copy.remaining_bytes,
     };
     v1::ShardHealth {
         has_quorum: shard.has_quorum,

@@ -18,7 +18,7 @@ use kontiki_broker::schemas::reading::{Target, ValueReader};
 use kontiki_proto::conversion::{
     DECODE_JSON, DECODE_JSON_DECIMALS, DECODE_KEY, SUBJECT_KEY, VERSION_KEY,
 };
-use kontiki_proto::latest as v1;
+use kontiki_proto::v1;
 use percent_encoding::percent_decode;
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;

@@ -1,8 +1,8 @@
 //! `kontiki.v1.Definitions`: exports and applies the definitions of objects.
 
 use kontiki_broker::Error;
-use kontiki_proto::latest as v1;
-use kontiki_proto::latest::definitions_server::Definitions;
+use kontiki_proto::v1;
+use kontiki_proto::v1::definitions_server::Definitions;
 
 use super::Service;
 use super::call::calls;

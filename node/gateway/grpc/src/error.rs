@@ -1,7 +1,7 @@
 //! Converts the broker's errors to gRPC statuses and error messages, for all methods.
 
 use kontiki_broker::{Code as ErrorCode, Error, Kind, Session};
-use kontiki_proto::{details, latest as v1};
+use kontiki_proto::{details, v1};
 use kontiki_storage::id::NodeId;
 use tonic::{Code, Status};
 

@@ -11,8 +11,8 @@ mod streams;
 mod wire;
 
 use kontiki_broker::Error;
-use kontiki_proto::latest as v1;
-use kontiki_proto::latest::events_server::Events;
+use kontiki_proto::v1;
+use kontiki_proto::v1::events_server::Events;
 
 pub(crate) use self::wire::{append_from_wire, appended_to_wire, filter_from_wire};
 use super::Service;

@@ -9,8 +9,8 @@ mod wire;
 
 use kontiki_broker::Error;
 use kontiki_broker::exchanges::{BindingInfo, BindingQuery};
-use kontiki_proto::latest as v1;
-use kontiki_proto::latest::exchanges_server::Exchanges;
+use kontiki_proto::v1;
+use kontiki_proto::v1::exchanges_server::Exchanges;
 use tonic::Streaming;
 
 pub(super) use self::publish::publications_from_wire;

@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use kontiki_broker::options::bounds;
 use kontiki_broker::{Error, Routing};
-use kontiki_proto::latest as v1;
+use kontiki_proto::v1;
 use kontiki_storage::id::NodeId;
 
 /// To list the valid values of a protobuf enum in an error message, the numbers below this are

@@ -2,7 +2,7 @@
 
 use kontiki_broker::Error;
 use kontiki_broker::subscriptions::{FilterText, Language};
-use kontiki_proto::latest as v1;
+use kontiki_proto::v1;
 use v1::content_filter::Filter;
 
 /// Converts a filter for the broker. An empty filter is an error; an absent one matches everything.

@@ -10,8 +10,8 @@ mod wire;
 
 use kontiki_broker::{Error, Routing};
 use kontiki_gateway::peer_info::PeerInfo;
-use kontiki_proto::latest as v1;
-use kontiki_proto::latest::groups_server::Groups;
+use kontiki_proto::v1;
+use kontiki_proto::v1::groups_server::Groups;
 use tonic::Streaming;
 
 pub(super) use self::wire::{offset_from_wire, partition_from_wire};

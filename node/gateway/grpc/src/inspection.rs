@@ -3,8 +3,8 @@
 use kontiki_broker::Error;
 use kontiki_broker::inspection::{MessageGroup, QueueScan, ScanPage};
 use kontiki_broker::queues::PeekPage;
-use kontiki_proto::latest as v1;
-use kontiki_proto::latest::inspection_server::Inspection;
+use kontiki_proto::v1;
+use kontiki_proto::v1::inspection_server::Inspection;
 
 use crate::call::{Call, calls};
 use crate::queue::{parse_filter_kind, parse_peek_count, peeked_to_wire};
@@ -30,11 +30,7 @@ async fn scan_queue(
         call.deadline.within("ScanQueue", service.session.scan_queue(scan)).await?;
     let page = peeked_to_wire(PeekPage { messages, next }, service.session.clock_skew_ms());
     let page = conversion.truncated(page).await?;
-    let mut response = v1::ScanQueueResponse::default();
-    response.page = Some(page);
-    response.scanned = scanned;
-    response.filter_errors = filter_errors;
-    Ok(response)
+    Ok(v1::ScanQueueResponse { page: Some(page), scanned, filter_errors })
 }
 
 async fn summarize_queue(
@@ -45,13 +41,13 @@ async fn summarize_queue(
     fields::non_empty("queue", &queue)?;
     let scan = QueueScan { queue, from: start, filter, ..QueueScan::default() };
     let page = service.session.summarize_queue(scan).await?;
-    let mut response = v1::SummarizeQueueResponse::default();
-    response.groups = page.groups.into_iter().map(group_to_wire).collect();
-    response.scanned = page.scanned;
-    response.filter_errors = page.filter_errors;
-    response.next = page.next.unwrap_or(0);
-    response.more = page.next.is_some();
-    Ok(response)
+    Ok(v1::SummarizeQueueResponse {
+        groups: page.groups.into_iter().map(group_to_wire).collect(),
+        scanned: page.scanned,
+        filter_errors: page.filter_errors,
+        next: page.next.unwrap_or(0),
+        more: page.next.is_some(),
+    })
 }
 
 async fn delete_messages(
@@ -61,10 +57,7 @@ async fn delete_messages(
     let v1::DeleteMessagesRequest { queue, message_ids, .. } = request;
     fields::non_empty("queue", &queue)?;
     let outcome = service.session.delete_messages(&queue, message_ids).await?;
-    let mut response = v1::DeleteMessagesResponse::default();
-    response.deleted = outcome.deleted;
-    response.skipped = outcome.skipped;
-    Ok(response)
+    Ok(v1::DeleteMessagesResponse { deleted: outcome.deleted, skipped: outcome.skipped })
 }
 
 fn parse_scan(request: v1::ScanQueueRequest) -> Result<QueueScan, Error> {
@@ -75,12 +68,12 @@ fn parse_scan(request: v1::ScanQueueRequest) -> Result<QueueScan, Error> {
 }
 
 fn group_to_wire(group: MessageGroup) -> v1::MessageGroup {
-    let mut wire = v1::MessageGroup::default();
-    wire.reason = group.reason;
-    wire.origin = group.origin;
-    wire.count = group.count;
-    wire.oldest_ms = group.oldest_ms;
-    wire.newest_ms = group.newest_ms;
-    wire.filter = group.filter;
-    wire
+    v1::MessageGroup {
+        reason: group.reason,
+        origin: group.origin,
+        count: group.count,
+        oldest_ms: group.oldest_ms,
+        newest_ms: group.newest_ms,
+        filter: group.filter,
+    }
 }

@@ -24,8 +24,6 @@
 //! | `health`, `reflection` | the standard gRPC services |
 //! | [`options`] | settings |
 //!
-//! The modules import `kontiki_proto::latest` under its Protobuf package's name, `v1`.
-//!
 //! An invalid request is rejected as a whole, with an error that names the field. An error that
 //! affects only one partition (it does not exist, or has no leader) is returned in that partition's
 //! result.
@@ -73,7 +71,7 @@ use futures_util::future::BoxFuture;
 use kontiki_broker::{Error, Session};
 use kontiki_gateway::accept::Acceptor;
 use kontiki_gateway::definitions::DefinitionHandler;
-use kontiki_proto::latest as v1;
+use kontiki_proto::v1;
 use tokio::sync::watch;
 use tonic::Status;
 use tonic::service::Routes;

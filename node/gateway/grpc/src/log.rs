@@ -17,8 +17,8 @@ mod produce_stream;
 mod skip_damaged;
 mod split;
 
-use kontiki_proto::latest as v1;
-use kontiki_proto::latest::log_server::Log;
+use kontiki_proto::v1;
+use kontiki_proto::v1::log_server::Log;
 use tonic::Streaming;
 
 pub(super) use self::metadata::partition_info;

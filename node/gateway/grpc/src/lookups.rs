@@ -2,8 +2,8 @@
 
 use kontiki_broker::Error;
 use kontiki_broker::lookups::{After, Get, KeyedRecord, List, Record};
-use kontiki_proto::latest as v1;
-use kontiki_proto::latest::lookups_server::Lookups;
+use kontiki_proto::v1;
+use kontiki_proto::v1::lookups_server::Lookups;
 use kontiki_records::Header;
 
 use crate::call::{Call, calls};
@@ -58,9 +58,7 @@ impl Service {
         let (after, bytes_max) = (parse_after(after)?, self.options.answer_bytes_max);
         let found =
             self.session.get_records(Get { topic, keys, partition, after, bytes_max }).await?;
-        let mut response = v1::GetRecordsResponse::default();
-        response.records = found.into_iter().map(to_wire).collect();
-        Ok(response)
+        Ok(v1::GetRecordsResponse { records: found.into_iter().map(to_wire).collect() })
     }
 
     async fn handle_list_records(
@@ -74,10 +72,10 @@ impl Service {
         let bytes_max = self.options.answer_bytes_max.saturating_sub(TOKEN_BYTES);
         let list = List { topic, prefix, start, end, limit, page_token, after, bytes_max };
         let page = self.session.list_records(list).await?;
-        let mut response = v1::ListRecordsResponse::default();
-        response.records = page.records.into_iter().map(to_wire).collect();
-        response.next_page_token = page.next_page_token;
-        Ok(response)
+        Ok(v1::ListRecordsResponse {
+            records: page.records.into_iter().map(to_wire).collect(),
+            next_page_token: page.next_page_token,
+        })
     }
 }
 
@@ -92,16 +90,16 @@ fn parse_after(after: Option<v1::AfterPosition>) -> Result<Option<After>, Error>
 fn to_wire(KeyedRecord { partition, record }: KeyedRecord) -> v1::KeyedRecord {
     let header =
         |header: Header| v1::Header { name: header.name_lossy().into_owned(), value: header.value };
-    let mut keyed = v1::KeyedRecord::default();
-    keyed.partition = partition;
-    keyed.record = record.map(|Record { offset, timestamp_ms, key, value, headers }| v1::Record {
-        key: Some(key),
-        value: Some(value),
-        headers: headers.into_iter().map(header).collect(),
-        timestamp_ms,
-        offset,
-    });
-    keyed
+    v1::KeyedRecord {
+        partition,
+        record: record.map(|Record { offset, timestamp_ms, key, value, headers }| v1::Record {
+            key: Some(key),
+            value: Some(value),
+            headers: headers.into_iter().map(header).collect(),
+            timestamp_ms,
+            offset,
+        }),
+    }
 }
 
 #[cfg(test)]
@@ -179,8 +177,7 @@ mod tests {
         };
         assert_eq!(response.records[0].record, Some(expected));
 
-        let mut list = v1::ListRecordsRequest::default();
-        list.topic = "t".to_owned();
+        let mut list = v1::ListRecordsRequest { topic: "t".to_owned(), ..Default::default() };
         let first = Lookups::list(&service, Request::new(list.clone())).await.unwrap().into_inner();
         assert_eq!(offsets(&first.records), [Some(0), Some(1)]);
         list.page_token = first.next_page_token;

@@ -4,8 +4,8 @@ use kontiki_broker::Error;
 use kontiki_broker::groups::offsets::Offset;
 use kontiki_broker::mirror::MirrorRange;
 use kontiki_broker::topics::mirrors::Mirror;
-use kontiki_proto::latest as v1;
-use kontiki_proto::latest::mirrors_server::Mirrors;
+use kontiki_proto::v1;
+use kontiki_proto::v1::mirrors_server::Mirrors;
 use kontiki_state::settings::Cutover;
 
 use super::call::calls;
@@ -45,10 +45,11 @@ async fn list_mirrors(
         }
         mirror
     };
-    let mut response = v1::ListMirrorsResponse::default();
-    response.mirrors = mirrors.into_iter().map(to_wire).collect();
-    (response.more, response.time_ms) = (more, time_ms);
-    Ok(response)
+    Ok(v1::ListMirrorsResponse {
+        mirrors: mirrors.into_iter().map(to_wire).collect(),
+        more,
+        time_ms,
+    })
 }
 
 async fn append_mirror(
@@ -87,9 +88,9 @@ async fn copy_offsets(
         metadata,
     };
     let offsets = offsets.into_iter().map(from_wire).collect();
-    let mut response = v1::CopyOffsetsResponse::default();
-    response.lowered = service.session.copy_offsets(&group, time_ms, offsets).await?;
-    Ok(response)
+    Ok(v1::CopyOffsetsResponse {
+        lowered: service.session.copy_offsets(&group, time_ms, offsets).await?,
+    })
 }
 
 async fn promote_mirror(

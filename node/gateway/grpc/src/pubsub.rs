@@ -11,8 +11,8 @@ mod feeds;
 mod stream;
 
 use kontiki_broker::Error;
-use kontiki_proto::latest as v1;
-use kontiki_proto::latest::pub_sub_server::PubSub;
+use kontiki_proto::v1;
+use kontiki_proto::v1::pub_sub_server::PubSub;
 use tonic::Streaming;
 
 use super::Service;

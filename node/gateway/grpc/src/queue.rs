@@ -16,8 +16,8 @@ mod tests;
 
 use kontiki_broker::Error;
 use kontiki_broker::queues::{Action, Settle};
-use kontiki_proto::latest as v1;
-use kontiki_proto::latest::queue_server::Queue;
+use kontiki_proto::v1;
+use kontiki_proto::v1::queue_server::Queue;
 use tonic::Streaming;
 
 pub(super) use self::messages::{

@@ -7,8 +7,8 @@ use kontiki_broker::Error;
 use kontiki_broker::options::bounds;
 use kontiki_broker::queues::NewMessage;
 use kontiki_broker::requests::{Reply, Request};
-use kontiki_proto::latest as v1;
-use kontiki_proto::latest::requests_server::Requests;
+use kontiki_proto::v1;
+use kontiki_proto::v1::requests_server::Requests;
 
 use super::call::{Call, calls};
 use super::deadline::Deadline;

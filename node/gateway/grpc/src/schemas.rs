@@ -5,8 +5,8 @@ use kontiki_broker::schemas::{
     Compatibility, ConfigChange, Configs, Converter, Definition, Format, Mode, Reference,
     Registration, SchemaKey, Scope, Selector, Subjects, Version, contract,
 };
-use kontiki_proto::latest as v1;
-use kontiki_proto::latest::schemas_server::Schemas;
+use kontiki_proto::v1;
+use kontiki_proto::v1::schemas_server::Schemas;
 
 use crate::call::calls;
 use crate::{Service, fields};
@@ -44,9 +44,7 @@ async fn register_schema(
         version: Some(request.version).filter(|version| *version != 0),
     };
     let version = service.session.register_schema(registration).await?;
-    let mut response = v1::RegisterSchemaResponse::default();
-    response.version = Some(version_to_wire(&version));
-    Ok(response)
+    Ok(v1::RegisterSchemaResponse { version: Some(version_to_wire(&version)) })
 }
 
 async fn check_schema(
@@ -55,10 +53,8 @@ async fn check_schema(
 ) -> Result<v1::CheckSchemaResponse, Error> {
     let definition = definition_from_wire(request.schema)?;
     let against = (request.version != 0).then_some(Selector::Number(request.version));
-    let mut response = v1::CheckSchemaResponse::default();
-    response.incompatibilities =
-        service.session.check_schema(&request.subject, definition, against, false).await?;
-    Ok(response)
+    let found = service.session.check_schema(&request.subject, definition, against, false).await?;
+    Ok(v1::CheckSchemaResponse { incompatibilities: found })
 }
 
 async fn lookup_schema(
@@ -68,9 +64,7 @@ async fn lookup_schema(
     let v1::LookupSchemaRequest { subject, schema, normalize, deleted, .. } = request;
     let definition = definition_from_wire(schema)?;
     let found = service.session.lookup_schema(&subject, definition, normalize, deleted).await?;
-    let mut response = v1::LookupSchemaResponse::default();
-    response.version = Some(version_to_wire(&found));
-    Ok(response)
+    Ok(v1::LookupSchemaResponse { version: Some(version_to_wire(&found)) })
 }
 
 async fn get_schema(
@@ -78,10 +72,10 @@ async fn get_schema(
     request: v1::GetSchemaRequest,
 ) -> Result<v1::GetSchemaResponse, Error> {
     let found = service.session.get_schema(SchemaKey::Id(request.id)).await?;
-    let mut response = v1::GetSchemaResponse::default();
-    response.schema = Some(definition_to_wire(&found.definition));
-    response.versions = found.versions.iter().map(version_to_wire).collect();
-    Ok(response)
+    Ok(v1::GetSchemaResponse {
+        schema: Some(definition_to_wire(&found.definition)),
+        versions: found.versions.iter().map(version_to_wire).collect(),
+    })
 }
 
 async fn get_schema_version(
@@ -112,8 +106,10 @@ async fn list_subjects(
     };
     let query =
         Subjects { prefix, after, limit: limit + 1, with_deleted: deleted, scope: Scope::Names };
-    let mut response = v1::ListSubjectsResponse::default();
-    response.subjects = service.session.list_subjects(query).await?;
+    let mut response = v1::ListSubjectsResponse {
+        subjects: service.session.list_subjects(query).await?,
+        ..Default::default()
+    };
     response.more = response.subjects.len() > limit;
     response.subjects.truncate(limit);
     Ok(response)
@@ -139,10 +135,9 @@ async fn delete_schemas(
     request: v1::DeleteSchemasRequest,
 ) -> Result<v1::DeleteSchemasResponse, Error> {
     let v1::DeleteSchemasRequest { subject, version, permanent, .. } = request;
-    let mut response = v1::DeleteSchemasResponse::default();
-    response.versions =
-        service.session.delete_schemas(&subject, version.map(selector), permanent).await?;
-    Ok(response)
+    let version = version.map(selector);
+    let versions = service.session.delete_schemas(&subject, version, permanent).await?;
+    Ok(v1::DeleteSchemasResponse { versions })
 }
 
 async fn get_schema_config(
@@ -226,7 +221,7 @@ fn definition_from_wire(schema: Option<v1::Schema>) -> Result<Definition, Error>
         Ok(v1::SchemaFormat::Avro) => Format::Avro,
         Ok(v1::SchemaFormat::Json) => Format::Json,
         Ok(v1::SchemaFormat::Protobuf) => Format::Protobuf,
-        Ok(_) | Err(_) => {
+        Ok(v1::SchemaFormat::Unspecified) | Err(_) => {
             let expected = "SCHEMA_FORMAT_AVRO, SCHEMA_FORMAT_JSON or SCHEMA_FORMAT_PROTOBUF";
             return Err(Error::invalid("schema.format", schema.format, expected));
         }
@@ -276,12 +271,15 @@ fn converter_to_wire(Converter { from, to, patch }: Converter) -> v1::Converter 
 }
 
 fn config_to_wire(configs: &Configs) -> v1::SchemaConfig {
-    let mut wire = v1::SchemaConfig::default();
-    wire.compatibility = configs.compatibility.name().to_owned();
-    wire.mode = configs.mode.name().to_owned();
-    (wire.normalize, wire.last_id) = (configs.normalize, configs.last_id);
-    wire.own_compatibility = configs.own.compatibility.map(|level| level.name().to_owned());
-    wire.own_normalize = configs.own.normalize;
+    let mut wire = v1::SchemaConfig {
+        compatibility: configs.compatibility.name().to_owned(),
+        mode: configs.mode.name().to_owned(),
+        normalize: configs.normalize,
+        last_id: configs.last_id,
+        own_compatibility: configs.own.compatibility.map(|level| level.name().to_owned()),
+        own_normalize: configs.own.normalize,
+        ..Default::default()
+    };
     wire.own_contract.clone_from(&configs.own.contract);
     wire
 }

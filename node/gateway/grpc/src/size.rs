@@ -2,7 +2,7 @@
 //! cannot advance past a response that it cannot read. A response therefore holds as many items as
 //! fit into `grpc.answer_bytes_max`, but always at least one.
 
-use kontiki_proto::latest as v1;
+use kontiki_proto::v1;
 use prost::Message;
 
 /// Bytes reserved in a gRPC response for the small fields around its list of items.

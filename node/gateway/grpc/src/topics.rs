@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, HashMap};
 use kontiki_broker::Error;
 use kontiki_broker::options::bounds;
 use kontiki_broker::topics::{NewTopic, PartitionDescription, TopicDescription};
-use kontiki_proto::latest as v1;
-use kontiki_proto::latest::list_topics_response::Topic;
-use kontiki_proto::latest::topics_server::Topics;
+use kontiki_proto::v1;
+use kontiki_proto::v1::list_topics_response::Topic;
+use kontiki_proto::v1::topics_server::Topics;
 
 use super::call::calls;
 use super::log::partition_info;

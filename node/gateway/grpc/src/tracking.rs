@@ -4,8 +4,8 @@ use kontiki_broker::Error;
 use kontiki_broker::tracking::{
     MessageState, Query, Reader, ReaderKind, Step, StepKind, TrackedMessage, TrackedRecord,
 };
-use kontiki_proto::latest as v1;
-use kontiki_proto::latest::tracking_server::Tracking;
+use kontiki_proto::v1;
+use kontiki_proto::v1::tracking_server::Tracking;
 
 use crate::call::calls;
 use crate::{Service, fields};
@@ -23,11 +23,11 @@ async fn find_message(
 ) -> Result<v1::FindMessageResponse, Error> {
     let v1::FindMessageRequest { id, topic, stream, .. } = request;
     let report = service.session.find_message(Query { id, topic, stream }).await?;
-    let mut response = v1::FindMessageResponse::default();
-    response.messages = report.messages.into_iter().map(message_to_wire).collect();
-    response.records = report.records.into_iter().map(record_to_wire).collect();
-    response.warnings = report.warnings;
-    Ok(response)
+    Ok(v1::FindMessageResponse {
+        messages: report.messages.into_iter().map(message_to_wire).collect(),
+        records: report.records.into_iter().map(record_to_wire).collect(),
+        warnings: report.warnings,
+    })
 }
 
 async fn describe_processing(
@@ -37,13 +37,13 @@ async fn describe_processing(
     let queue = request.queue;
     fields::non_empty("queue", &queue)?;
     let figures = service.session.describe_processing(&queue).await?;
-    let mut response = v1::DescribeProcessingResponse::default();
-    response.sent = figures.sent;
-    response.processed = figures.processed;
-    response.failed = figures.failed;
-    response.success_rate = figures.success_rate;
-    response.average_processing_ms = figures.average_processing_ms;
-    Ok(response)
+    Ok(v1::DescribeProcessingResponse {
+        sent: figures.sent,
+        processed: figures.processed,
+        failed: figures.failed,
+        success_rate: figures.success_rate,
+        average_processing_ms: figures.average_processing_ms,
+    })
 }
 
 fn message_to_wire(message: TrackedMessage) -> v1::TrackedMessage {
@@ -88,15 +88,15 @@ fn step_to_wire(step: Step) -> v1::MessageStep {
 }
 
 fn record_to_wire(record: TrackedRecord) -> v1::TrackedRecord {
-    let mut wire = v1::TrackedRecord::default();
-    wire.topic = record.topic;
-    wire.partition = record.partition;
-    wire.offset = record.offset;
-    wire.stored = record.is_stored;
-    wire.timestamp_ms = record.timestamp_ms;
-    wire.stream = record.stream;
-    wire.readers = record.readers.into_iter().map(reader_to_wire).collect();
-    wire
+    v1::TrackedRecord {
+        topic: record.topic,
+        partition: record.partition,
+        offset: record.offset,
+        stored: record.is_stored,
+        timestamp_ms: record.timestamp_ms,
+        stream: record.stream,
+        readers: record.readers.into_iter().map(reader_to_wire).collect(),
+    }
 }
 
 fn reader_to_wire(reader: Reader) -> v1::RecordReader {
@@ -104,11 +104,7 @@ fn reader_to_wire(reader: Reader) -> v1::RecordReader {
         ReaderKind::Group => "group",
         ReaderKind::Subscription => "subscription",
     };
-    let mut wire = v1::RecordReader::default();
-    wire.kind = kind.to_owned();
-    wire.name = reader.name;
-    wire.next_offset = reader.next_offset;
-    wire
+    v1::RecordReader { kind: kind.to_owned(), name: reader.name, next_offset: reader.next_offset }
 }
 
 #[cfg(test)]
@@ -147,8 +143,7 @@ mod tests {
     }
 
     async fn find(service: &Service, id: &str) -> Result<v1::FindMessageResponse, Code> {
-        let mut request = v1::FindMessageRequest::default();
-        request.id = id.to_owned();
+        let request = v1::FindMessageRequest { id: id.to_owned(), ..Default::default() };
         let response = service.find_message(Request::new(request)).await;
         response.map(Response::into_inner).map_err(|status| status.code())
     }
@@ -174,8 +169,7 @@ mod tests {
         assert_eq!(texts, ["worker (grpc)", "timeout", "no reply"]);
         assert!(failed.time_ms >= 1_700_000_000_000);
 
-        let mut request = v1::DescribeProcessingRequest::default();
-        request.queue = "q".to_owned();
+        let request = v1::DescribeProcessingRequest { queue: "q".to_owned() };
         let figures =
             service.describe_processing(Request::new(request)).await.unwrap().into_inner();
         assert_eq!((figures.sent, figures.processed, figures.failed), (1, 0, 1));

@@ -6,7 +6,7 @@
 mod admin;
 mod unit;
 
-use kontiki_proto::latest::transactions_server::Transactions;
+use kontiki_proto::v1::transactions_server::Transactions;
 
 use crate::call::calls;
 

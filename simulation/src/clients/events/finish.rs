@@ -104,7 +104,12 @@ fn open_jobs(events: &[v1::Event]) -> BTreeSet<Option<u64>> {
 async fn peek<T>(client: &Client, queue: &str, parse: fn(&[u8]) -> T) -> Result<Vec<T>, Error> {
     let (mut found, mut from) = (Vec::new(), 0);
     loop {
-        let request = v1::PeekRequest { queue: queue.to_owned(), from, max_messages: 1_000 };
+        let request = v1::PeekRequest {
+            queue: queue.to_owned(),
+            from,
+            max_messages: 1_000,
+            ..Default::default()
+        };
         let page = client.admin().peek(request).await?;
         let messages = page.messages.iter().filter_map(|peeked| peeked.message.as_ref());
         found.extend(messages.map(|message| parse(&message.body)));

@@ -138,8 +138,7 @@ pub(crate) async fn find_all(actor: Actor<'_>) {
 }
 
 async fn find(actor: &Actor<'_>, message: u64) {
-    let mut request = v1::FindMessageRequest::default();
-    request.id = message.to_string();
+    let request = v1::FindMessageRequest { id: message.to_string(), ..Default::default() };
     let work = async {
         loop {
             let found = actor.shared.environment.client.find_message(request.clone()).await?;

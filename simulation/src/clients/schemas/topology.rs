@@ -18,9 +18,12 @@ const TRACK: (&str, &str) = ("track_ms", "2592000000");
 pub async fn set_up(client: &Client) -> Result<(), Error> {
     let admin = client.admin();
     for (subject, mode) in [(QUEUE_SUBJECT, "READWRITE"), (IMPORT_SUBJECT, "IMPORT")] {
-        let mut request = v1::AlterSchemaConfigRequest::default();
-        request.subject = subject.to_owned();
-        (request.compatibility, request.mode) = (Some("NONE".to_owned()), Some(mode.to_owned()));
+        let request = v1::AlterSchemaConfigRequest {
+            subject: subject.to_owned(),
+            compatibility: Some("NONE".to_owned()),
+            mode: Some(mode.to_owned()),
+            ..Default::default()
+        };
         Box::pin(admin.alter_schema_config(request)).await?;
     }
     // A queue can require only a subject that has a version.

@@ -77,7 +77,12 @@ pub(in crate::workload) async fn read_copies(context: &Context) -> Result<(), St
     let mut from = 0;
     loop {
         let peek = async || {
-            let request = v1::PeekRequest { queue: COPIES.to_owned(), from, max_messages: 1_000 };
+            let request = v1::PeekRequest {
+                queue: COPIES.to_owned(),
+                from,
+                max_messages: 1_000,
+                ..Default::default()
+            };
             match context.client.admin().peek(request).await {
                 // No publisher got as far as declaring the queue.
                 Err(error) if error.kind == ErrorKind::NotFound => Ok(v1::PeekResponse::default()),

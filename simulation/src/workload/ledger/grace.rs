@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use kontiki_client::{latest, v1};
+use kontiki_client::v1;
 
 use super::{Ledger, retry};
 use crate::history::{LedgerCall, OpResponse};
@@ -46,7 +46,7 @@ pub(super) async fn list(ledger: &Ledger, is_backed_up: bool) -> Result<(), Stri
     ledger.list(QUEUE, &BTreeSet::new()).await?;
     ledger.list_topic(TOPIC).await?;
     let admin = ledger.context.client.admin();
-    let grace = admin.latest().describe_grace(latest::DescribeGraceRequest::default()).await;
+    let grace = admin.describe_grace(v1::DescribeGraceRequest::default()).await;
     if !is_backed_up || !grace.is_ok_and(|it| it.low_disk_node_id.is_none()) {
         for queue in [QUEUE, TOPIC].map(str::to_owned) {
             ledger.record(LedgerCall::Delete { queue }, OpResponse::Done).await;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use kontiki_client::{Admin, Error, v1};
-use kontiki_proto::latest::SwitchStep;
+use kontiki_proto::v1::SwitchStep;
 use rand::Rng as _;
 
 use super::{Context, Lease, Ledger, RETRY_PAUSE, Settlement, grace, retry, standby};

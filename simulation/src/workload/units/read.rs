@@ -35,7 +35,12 @@ pub(super) async fn read(client: &Client, at: &PartitionName) -> Result<Vec<Unit
 pub(super) async fn peek(client: &Client, queue: &str) -> Result<Vec<UnitRecord>, Error> {
     let (mut found, mut from) = (Vec::new(), 0);
     loop {
-        let request = v1::PeekRequest { queue: queue.to_owned(), from, max_messages: 1_000 };
+        let request = v1::PeekRequest {
+            queue: queue.to_owned(),
+            from,
+            max_messages: 1_000,
+            ..Default::default()
+        };
         let page = client.admin().peek(request).await?;
         let messages = page.messages.iter().filter_map(|peeked| peeked.message.as_ref());
         found.extend(messages.map(|message| describe(&message.body)));

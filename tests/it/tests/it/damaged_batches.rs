@@ -156,7 +156,7 @@ async fn wait_for_bodies(cluster: &Cluster, queue: &str, bodies: &[&str]) {
 
 /// Returns the type and removal of the events that a projector of a type without events gets.
 async fn types_seen_by_projector(cluster: &Cluster) -> Vec<(String, u64)> {
-    let mut request = kontiki_proto::latest::ReadEventsRequest::default();
+    let mut request = kontiki_proto::v1::ReadEventsRequest::default();
     let selection = request.selection.get_or_insert_default();
     selection.complete = true;
     let filter = selection.filter.get_or_insert_default();

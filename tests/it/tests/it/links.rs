@@ -4,7 +4,7 @@ use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpListener;
 use std::process::Child;
 
-use kontiki_client::{Client, Options, codes, latest};
+use kontiki_client::{Client, Options, codes, v1};
 use kontiki_it::{Cluster, LaunchConfig, wait};
 use kontiki_records::{BatchBuilder, Compression, Limits};
 
@@ -42,12 +42,12 @@ fn admin_of(cluster: &Cluster) -> kontiki_client::Admin {
 
 /// A primary that was upgraded before its standby must leave the standby's backup promotable.
 async fn refuses_a_newer_feature_level(standby: &Cluster) {
-    let admin = admin_of(standby).latest();
-    let describe = || admin.describe_standby(latest::DescribeStandbyRequest::default());
+    let admin = admin_of(standby);
+    let describe = || admin.describe_standby(v1::DescribeStandbyRequest::default());
     let mut newer = describe().await.unwrap().backup.unwrap();
     (newer.backup_id, newer.base_id) = (vec![7; 16].into(), Default::default());
     newer.time_ms += 3_600_000;
-    let mut follow = latest::FollowBackupRequest::default();
+    let mut follow = v1::FollowBackupRequest::default();
     (follow.backup, follow.feature_level) = (Some(newer.clone()), 1_000);
     let error = admin.follow_backup(follow).await.unwrap_err().to_string();
     assert!(error.contains("the primary's backup") && error.contains("1000"), "{error}");
@@ -57,20 +57,20 @@ async fn refuses_a_newer_feature_level(standby: &Cluster) {
 /// Creates the mirror `old`, with one record at offset 7 and a gap up to offset 10.
 async fn create_mirror(cluster: &Cluster) -> kontiki_client::Admin {
     let admin = admin_of(cluster);
-    let mut sync = latest::SyncMirrorRequest::default();
+    let mut sync = v1::SyncMirrorRequest::default();
     (sync.topic, sync.source, sync.partitions) = ("old".to_owned(), "kafka/1".to_owned(), 1);
-    admin.latest().sync_mirror(sync.clone()).await.unwrap();
+    admin.sync_mirror(sync.clone()).await.unwrap();
     let mut builder = BatchBuilder::new(Limits::default());
     builder.push(-1, None, Some(b"hello"), &[]).unwrap();
-    let mut append = latest::AppendMirrorRequest::default();
+    let mut append = v1::AppendMirrorRequest::default();
     (append.topic, append.source) = (sync.topic, sync.source);
     (append.start, append.end) = (Some(0), 10);
     append.batches = vec![builder.finish(Compression::None, None).unwrap().at(7, 0).into_bytes()];
     for _ in 0..2 {
-        assert_eq!(admin.latest().append_mirror(append.clone()).await.unwrap().end, 10);
+        assert_eq!(admin.append_mirror(append.clone()).await.unwrap().end, 10);
     }
     append.source = "kafka/2".to_owned();
-    assert_eq!(admin.latest().append_mirror(append).await.unwrap_err().code, codes::NOT_A_MIRROR);
+    assert_eq!(admin.append_mirror(append).await.unwrap_err().code, codes::NOT_A_MIRROR);
     admin
 }
 
@@ -103,9 +103,8 @@ async fn a_mirror_is_transformed_and_reaches_a_standby() {
     assert_eq!(run(&primary, "consume out --from earliest --count 1"), "HELLO\n");
     drop(push);
 
-    let mut promote = latest::PromoteMirrorRequest::default();
-    promote.topic = "old".to_owned();
-    admin.latest().promote_mirror(promote).await.unwrap();
+    let promote = v1::PromoteMirrorRequest { topic: "old".to_owned(), ..Default::default() };
+    admin.promote_mirror(promote).await.unwrap();
     assert!(run_with(&primary, "produce old", "local\n").status.success());
     let records = run(&primary, "consume old --until-end --output json");
     assert!(records.contains(r#""offset":7"#) && records.contains(r#""offset":10"#), "{records}");

@@ -201,7 +201,11 @@ async fn long_poll_and_fetch_stream_deliver_new_records() {
         tokio::spawn(async move { node.fetch(TOPIC, 0, 0, 50_000).await })
     };
     let (sender, receiver) = tokio::sync::mpsc::channel(8);
-    let request = |request| v1::FetchStreamRequest { request: Some(request), format: 0 };
+    let request = |request| v1::FetchStreamRequest {
+        request: Some(request),
+        format: 0,
+        ..Default::default()
+    };
     let partition = v1::FetchPartition { topic: TOPIC.to_owned(), ..Default::default() };
     let open = v1::fetch_stream_request::Open { partition: Some(partition) };
     sender.send(request(v1::fetch_stream_request::Request::Open(open))).await.unwrap();
@@ -255,7 +259,7 @@ async fn offsets_are_found_by_timestamp_and_records_are_deleted() {
         async move {
             use v1::list_offsets_request::{Query, query::At};
             let at = Some(At::TimestampMs(timestamp_ms));
-            let query = Query { topic: TOPIC.to_owned(), partition: 0, at };
+            let query = Query { topic: TOPIC.to_owned(), partition: 0, at, ..Default::default() };
             let request = v1::ListOffsetsRequest { queries: vec![query], ..Default::default() };
             let response =
                 node.log().list_offsets(request).await.expect("the call succeeds").into_inner();

@@ -226,7 +226,12 @@ async fn every_reader_gets_its_version_or_the_reason() {
         assert_eq!(records[0].value.as_deref(), Some(first.as_bytes()));
         assert_eq!(records[0].conversion_error(), None);
         assert_eq!(records[1].conversion_error().is_some(), has_error);
-        let request = v1::PeekRequest { queue: "q".to_owned(), from: 0, max_messages: 2 };
+        let request = v1::PeekRequest {
+            queue: "q".to_owned(),
+            from: 0,
+            max_messages: 2,
+            ..Default::default()
+        };
         let peeked = client.admin().peek(request).await.unwrap().messages.remove(1);
         assert_eq!(peeked.message.unwrap().conversion_error().is_some(), has_error);
     }

@@ -69,14 +69,16 @@ impl Case {
         }
         let (subscription, pattern) = (self.name("feed"), self.name("topic"));
         let from = Some(v1::StartAt { at: Some(v1::start_at::At::Earliest(true)) });
-        let mut feed = v1::CreateFeedRequest::default();
-        feed.subscription = Some(v1::CreateSubscriptionRequest {
-            subscription,
-            pattern,
-            from,
+        let feed = v1::CreateFeedRequest {
+            subscription: Some(v1::CreateSubscriptionRequest {
+                subscription,
+                pattern,
+                from,
+                ..Default::default()
+            }),
+            queue: self.name("jobs"),
             ..Default::default()
-        });
-        feed.queue = self.name("jobs");
+        };
         admin.create_feed(feed).await.unwrap();
         Box::pin(client.events(&self.name("store")).create()).await.unwrap();
         let (topic, set) = (self.name("store"), [limit()].into());

@@ -23,7 +23,11 @@ async fn unread_streams_do_not_block_writers_or_exhaust_memory() {
         let api = fixture.cluster.api(leader);
         let partition =
             v1::FetchPartition { topic: TOPIC.to_owned(), partition: 0, offset: 0, max_bytes: 0 };
-        let request = |request| v1::FetchStreamRequest { request: Some(request), format: 0 };
+        let request = |request| v1::FetchStreamRequest {
+            request: Some(request),
+            format: 0,
+            ..Default::default()
+        };
         let (sender, receiver) = tokio::sync::mpsc::channel(4);
         let open = v1::fetch_stream_request::Open { partition: Some(partition) };
         sender.send(request(Request::Open(open))).await.expect("the channel is open");

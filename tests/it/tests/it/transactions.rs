@@ -248,8 +248,7 @@ async fn copy_second_record(cluster: &Cluster) {
     let mut member = unit_write::Member::default();
     (member.member_id, member.epoch) =
         (group.members.remove(0).member_id, group.epoch.cast_signed());
-    let mut next = unit_write::Offset::default();
-    next.offset = Some(offset(2));
+    let next = unit_write::Offset { offset: Some(offset(2)), ..Default::default() };
     let mut offsets = unit_write::Offsets::default();
     (offsets.group, offsets.member, offsets.offsets) = (GROUP.to_owned(), Some(member), vec![next]);
     let records = vec![v1::Record { value: Some("6".into()), ..Default::default() }];
@@ -258,8 +257,7 @@ async fn copy_second_record(cluster: &Cluster) {
     let output = v1::PartitionRecords { topic: "output".to_owned(), partition: 0, data };
     let mut request = v1::CommitUnitRequest::default();
     for write in [Write::Produce(output), Write::Offsets(offsets)] {
-        let mut wire = v1::UnitWrite::default();
-        wire.write = Some(write);
+        let wire = v1::UnitWrite { write: Some(write) };
         request.unit.get_or_insert_default().writes.push(wire);
     }
     Api::new(cluster.addresses()[0]).transactions().commit(request).await.unwrap();

@@ -12,7 +12,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
-use kontiki_client::latest;
+use kontiki_client::v1;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{Copier, Partition, Position, subject};
@@ -245,7 +245,7 @@ impl Copier {
         partition: &mut Partition,
         range: Option<(Range, u64, bool)>,
     ) -> Result<bool, Error> {
-        let mut request = latest::AppendMirrorRequest::default();
+        let mut request = v1::AppendMirrorRequest::default();
         (request.topic, request.partition) = (topic.clone(), *number);
         request.source = partition.source.to_string();
         if let Some((Range { start, end, batches, epoch, .. }, log_start, is_caught_up)) = range {
@@ -254,7 +254,7 @@ impl Copier {
             request.caught_up = is_caught_up;
         }
         let (count, end) = (request.end - request.start.unwrap_or(0), request.end);
-        let response = Box::pin(self.link.destination.latest().append_mirror(request)).await?;
+        let response = Box::pin(self.link.destination.append_mirror(request)).await?;
         let stored_ms = now_ms().saturating_sub_unsigned(response.unsynced_ms);
         let known = partition.progress.position.filter(|known| known.end <= response.end);
         partition.progress.position = Some(Position {

@@ -535,15 +535,14 @@ impl Connect for Connector {
     }
 }
 
-implements!(LatestAdmin: Debug + Clone + Send + Sync);
-implements!(LatestBackupParts: Debug + Send);
-const _: fn(&Admin) -> LatestAdmin = Admin::latest;
+implements!(Admin: Debug + Clone + Send + Sync);
+implements!(BackupParts: Debug + Send);
 const _: fn(&Client) -> Client = Client::decoding_decimals;
 const _: fn(events::Selection) -> events::Selection = events::Selection::complete;
 
-async fn read_backup(admin: &LatestAdmin, request: latest::ReadBackupRequest) -> Result<(), Error> {
-    let mut parts: LatestBackupParts = crate::checks::send(admin.read_backup(request)).await?;
-    let _: Option<latest::BackupPart> = crate::checks::send(parts.next()).await?;
+async fn read_backup(admin: &Admin, request: v1::ReadBackupRequest) -> Result<(), Error> {
+    let mut parts: BackupParts = crate::checks::send(admin.read_backup(request)).await?;
+    let _: Option<v1::BackupPart> = crate::checks::send(parts.next()).await?;
     Ok(())
 }
 
@@ -554,7 +553,7 @@ async fn offsets(client: &Client, group: &str, partitions: Vec<v1::TopicPartitio
 
 mod latest_calls {
     // The names that `call!` uses.
-    use kontiki_client::{Error, LatestAdmin as Admin, latest as v1};
+    use kontiki_client::{Error, Admin, v1};
 
     call!(describe_cluster(DescribeClusterRequest) -> DescribeClusterResponse);
     call!(diagnose(DiagnoseRequest) -> DiagnoseResponse);

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
-use kontiki_client::latest::*;
+use kontiki_client::v1::*;
 
 fields!(ReadBackupRequest {
     backup_id: Bytes,

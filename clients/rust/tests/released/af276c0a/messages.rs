@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use bytes::Bytes;
 use kontiki_client::v1::*;
 
-literal!(BeginBackupRequest {});
+literal!(BeginBackupRequest { ..Default::default() });
 literal!(BeginBackupResponse {
     backup_id: Bytes,
     cluster_id: String,
@@ -14,37 +14,55 @@ literal!(BeginBackupResponse {
     version: String,
     paused_ms: u32,
     shards: Vec<BackupShard>,
+    ..Default::default()
 });
-literal!(BackupShard { shard: u32, node_id: u32 });
-literal!(KeepBackupRequest { backup_id: Bytes, node_ids: Vec<u32> });
-literal!(KeepBackupResponse {});
-literal!(EndBackupRequest { backup_id: Bytes, node_ids: Vec<u32> });
-literal!(EndBackupResponse {});
-literal!(ReadBackupRequest { backup_id: Bytes, shard: u32, node_id: u32, after: Bytes });
-literal!(BackupPart { rows: Vec<BackupRow>, crc: u32, last: bool });
-literal!(BackupRow { key: Bytes, value: Bytes, payload: Option<Bytes> });
-literal!(BeginRestoreRequest { backup_id: Bytes, shard_count: u32, feature_level: u32 });
-literal!(BeginRestoreResponse { shards: Vec<RestoredShard> });
-literal!(RestoredShard { shard: u32, parts: u64, finished: bool });
+literal!(BackupShard { shard: u32, node_id: u32, ..Default::default() });
+literal!(KeepBackupRequest { backup_id: Bytes, node_ids: Vec<u32>, ..Default::default() });
+literal!(KeepBackupResponse { ..Default::default() });
+literal!(EndBackupRequest { backup_id: Bytes, node_ids: Vec<u32>, ..Default::default() });
+literal!(EndBackupResponse { ..Default::default() });
+literal!(ReadBackupRequest {
+    backup_id: Bytes,
+    shard: u32,
+    node_id: u32,
+    after: Bytes,
+    ..Default::default()
+});
+literal!(BackupPart { rows: Vec<BackupRow>, crc: u32, last: bool, ..Default::default() });
+literal!(BackupRow { key: Bytes, value: Bytes, payload: Option<Bytes>, ..Default::default() });
+literal!(BeginRestoreRequest {
+    backup_id: Bytes,
+    shard_count: u32,
+    feature_level: u32,
+    ..Default::default()
+});
+literal!(BeginRestoreResponse { shards: Vec<RestoredShard>, ..Default::default() });
+literal!(RestoredShard { shard: u32, parts: u64, finished: bool, ..Default::default() });
 literal!(RestorePartRequest {
     backup_id: Bytes,
     shard: u32,
     part: u64,
     rows: Vec<BackupRow>,
     crc: u32,
+    ..Default::default()
 });
-literal!(RestorePartResponse { parts: u64 });
-literal!(FinishRestoreRequest { backup_id: Bytes, shards: Vec<RestoredShard> });
-literal!(FinishRestoreResponse {});
-literal!(LeaderHint { node_id: u32, address: String });
+literal!(RestorePartResponse { parts: u64, ..Default::default() });
+literal!(FinishRestoreRequest {
+    backup_id: Bytes,
+    shards: Vec<RestoredShard>,
+    ..Default::default()
+});
+literal!(FinishRestoreResponse { ..Default::default() });
+literal!(LeaderHint { node_id: u32, address: String, ..Default::default() });
 literal!(Error {
     kind: i32,
     code: u32,
     message: String,
     leader: Option<LeaderHint>,
     retry_after_ms: u32,
+    ..Default::default()
 });
-exhaustive!(ErrorKind {
+variants!(ErrorKind {
     Unspecified,
     Invalid,
     NotFound,
@@ -58,24 +76,41 @@ exhaustive!(ErrorKind {
     Unknown,
     Internal,
 });
-literal!(Header { name: String, value: Option<Bytes> });
+literal!(Header { name: String, value: Option<Bytes>, ..Default::default() });
 literal!(Record {
     key: Option<Bytes>,
     value: Option<Bytes>,
     headers: Vec<Header>,
     timestamp_ms: i64,
     offset: u64,
+    ..Default::default()
 });
-literal!(ProducerSequence { producer_id: u64, producer_epoch: u32, base_sequence: u32 });
-literal!(RecordSet { records: Vec<Record>, compression: i32, producer: Option<ProducerSequence> });
-literal!(PartitionRecords { topic: String, partition: u32, data: Option<partition_records::Data> });
-exhaustive!(partition_records::Data { Records(RecordSet), Batch(Bytes) });
+literal!(ProducerSequence {
+    producer_id: u64,
+    producer_epoch: u32,
+    base_sequence: u32,
+    ..Default::default()
+});
+literal!(RecordSet {
+    records: Vec<Record>,
+    compression: i32,
+    producer: Option<ProducerSequence>,
+    ..Default::default()
+});
+literal!(PartitionRecords {
+    topic: String,
+    partition: u32,
+    data: Option<partition_records::Data>,
+    ..Default::default()
+});
+variants!(partition_records::Data { Records(RecordSet), Batch(Bytes) });
 literal!(ProduceRequest {
     correlation_id: u64,
     acks: i32,
     timeout_ms: u32,
     routing: i32,
     partitions: Vec<PartitionRecords>,
+    ..Default::default()
 });
 literal!(ProduceResult {
     topic: String,
@@ -87,9 +122,20 @@ literal!(ProduceResult {
     log_start_offset: u64,
     duplicate: bool,
     durability: i32,
+    ..Default::default()
 });
-literal!(ProduceResponse { correlation_id: u64, results: Vec<ProduceResult> });
-literal!(FetchPartition { topic: String, partition: u32, offset: u64, max_bytes: u32 });
+literal!(ProduceResponse {
+    correlation_id: u64,
+    results: Vec<ProduceResult>,
+    ..Default::default()
+});
+literal!(FetchPartition {
+    topic: String,
+    partition: u32,
+    offset: u64,
+    max_bytes: u32,
+    ..Default::default()
+});
 literal!(FetchRequest {
     partitions: Vec<FetchPartition>,
     min_bytes: u32,
@@ -97,6 +143,7 @@ literal!(FetchRequest {
     max_wait_ms: u32,
     format: i32,
     routing: i32,
+    ..Default::default()
 });
 literal!(FetchedPartition {
     topic: String,
@@ -108,26 +155,40 @@ literal!(FetchedPartition {
     records: Vec<Record>,
     batches: Vec<Bytes>,
     next_offset: u64,
+    ..Default::default()
 });
-literal!(FetchResponse { partitions: Vec<FetchedPartition> });
-literal!(FetchStreamRequest { format: i32, request: Option<fetch_stream_request::Request> });
-literal!(fetch_stream_request::Open { partition: Option<FetchPartition> });
-literal!(fetch_stream_request::Close { topic: String, partition: u32 });
-literal!(fetch_stream_request::Credit { bytes: u32 });
-exhaustive!(fetch_stream_request::Request {
+literal!(FetchResponse { partitions: Vec<FetchedPartition>, ..Default::default() });
+literal!(FetchStreamRequest {
+    format: i32,
+    request: Option<fetch_stream_request::Request>,
+    ..Default::default()
+});
+literal!(fetch_stream_request::Open { partition: Option<FetchPartition>, ..Default::default() });
+literal!(fetch_stream_request::Close { topic: String, partition: u32, ..Default::default() });
+literal!(fetch_stream_request::Credit { bytes: u32, ..Default::default() });
+variants!(fetch_stream_request::Request {
     Open(fetch_stream_request::Open),
     Close(fetch_stream_request::Close),
     Credit(fetch_stream_request::Credit),
 });
-literal!(FetchStreamResponse { partition: Option<FetchedPartition>, credit_used: u32 });
-literal!(ListOffsetsRequest { queries: Vec<list_offsets_request::Query>, routing: i32 });
+literal!(FetchStreamResponse {
+    partition: Option<FetchedPartition>,
+    credit_used: u32,
+    ..Default::default()
+});
+literal!(ListOffsetsRequest {
+    queries: Vec<list_offsets_request::Query>,
+    routing: i32,
+    ..Default::default()
+});
 literal!(list_offsets_request::Query {
     topic: String,
     partition: u32,
     at: Option<list_offsets_request::query::At>,
+    ..Default::default()
 });
-exhaustive!(list_offsets_request::query::At { Earliest(bool), Latest(bool), TimestampMs(i64) });
-literal!(ListOffsetsResponse { results: Vec<list_offsets_response::Result> });
+variants!(list_offsets_request::query::At { Earliest(bool), Latest(bool), TimestampMs(i64) });
+literal!(ListOffsetsResponse { results: Vec<list_offsets_response::Result>, ..Default::default() });
 literal!(list_offsets_response::Result {
     topic: String,
     partition: u32,
@@ -136,37 +197,54 @@ literal!(list_offsets_response::Result {
     offset: u64,
     timestamp_ms: i64,
     leader_epoch: u64,
+    ..Default::default()
 });
-literal!(InitProducerRequest { current: Option<ProducerSequence> });
-literal!(InitProducerResponse { producer_id: u64, producer_epoch: u32 });
-literal!(DeleteRecordsRequest { targets: Vec<delete_records_request::Target> });
+literal!(InitProducerRequest { current: Option<ProducerSequence>, ..Default::default() });
+literal!(InitProducerResponse { producer_id: u64, producer_epoch: u32, ..Default::default() });
+literal!(DeleteRecordsRequest {
+    targets: Vec<delete_records_request::Target>,
+    ..Default::default()
+});
 literal!(delete_records_request::Target {
     topic: String,
     partition: u32,
     before_offset: u64,
     all: bool,
+    ..Default::default()
 });
-literal!(DeleteRecordsResponse { results: Vec<delete_records_response::Result> });
+literal!(DeleteRecordsResponse {
+    results: Vec<delete_records_response::Result>,
+    ..Default::default()
+});
 literal!(delete_records_response::Result {
     topic: String,
     partition: u32,
     error: Option<Error>,
     log_start_offset: u64,
+    ..Default::default()
 });
-literal!(MetadataRequest { topics: Vec<String>, all_topics: bool, pages: bool, after: String });
-literal!(NodeInfo { node_id: u32, address: String });
+literal!(MetadataRequest {
+    topics: Vec<String>,
+    all_topics: bool,
+    pages: bool,
+    after: String,
+    ..Default::default()
+});
+literal!(NodeInfo { node_id: u32, address: String, ..Default::default() });
 literal!(PartitionInfo {
     partition: u32,
     shard: u32,
     leader: u32,
     leader_epoch: u64,
     replicas: Vec<u32>,
+    ..Default::default()
 });
 literal!(TopicMetadata {
     topic: String,
     error: Option<Error>,
     topic_id: u64,
     partitions: Vec<PartitionInfo>,
+    ..Default::default()
 });
 literal!(MetadataResponse {
     cluster_id: String,
@@ -174,20 +252,22 @@ literal!(MetadataResponse {
     topics: Vec<TopicMetadata>,
     version: u64,
     more: bool,
+    ..Default::default()
 });
-exhaustive!(Routing { Forward, LeaderOnly });
-exhaustive!(Acks { Unspecified, None, Leader, Quorum });
-exhaustive!(Durability { Unspecified, None, Leader, QuorumMemory, QuorumFsync });
-exhaustive!(Compression { None, Gzip, Snappy, Lz4, Zstd });
-exhaustive!(RecordFormat { Records, Batches });
-literal!(ContentFilter { filter: Option<content_filter::Filter> });
-exhaustive!(content_filter::Filter { Cel(String), PolicyOnHeaders(String), PolicyOnBody(String) });
-literal!(StartAt { at: Option<start_at::At> });
-exhaustive!(start_at::At { Earliest(bool), Latest(bool), TimestampMs(i64) });
+variants!(Routing { Forward, LeaderOnly });
+variants!(Acks { Unspecified, None, Leader, Quorum });
+variants!(Durability { Unspecified, None, Leader, QuorumMemory, QuorumFsync });
+variants!(Compression { None, Gzip, Snappy, Lz4, Zstd });
+variants!(RecordFormat { Records, Batches });
+literal!(ContentFilter { filter: Option<content_filter::Filter>, ..Default::default() });
+variants!(content_filter::Filter { Cel(String), PolicyOnHeaders(String), PolicyOnBody(String) });
+literal!(StartAt { at: Option<start_at::At>, ..Default::default() });
+variants!(start_at::At { Earliest(bool), Latest(bool), TimestampMs(i64) });
 literal!(SubscribeRequest {
     subscribe: Option<subscribe_request::Subscription>,
     credit: u32,
     acknowledged: Vec<SubscriptionPosition>,
+    ..Default::default()
 });
 literal!(subscribe_request::Subscription {
     pattern: String,
@@ -198,13 +278,15 @@ literal!(subscribe_request::Subscription {
     takeover: bool,
     reset: bool,
     positions: Vec<SubscriptionPosition>,
+    ..Default::default()
 });
-literal!(SubscriptionPosition { topic: String, partition: u32, offset: u64 });
+literal!(SubscriptionPosition { topic: String, partition: u32, offset: u64, ..Default::default() });
 literal!(SubscribeResponse {
     topic: String,
     partition: u32,
     records: Vec<Record>,
     positions: Vec<SubscriptionPosition>,
+    ..Default::default()
 });
 literal!(CreateSubscriptionRequest {
     subscription: String,
@@ -213,17 +295,25 @@ literal!(CreateSubscriptionRequest {
     filter: Option<ContentFilter>,
     from: Option<StartAt>,
     if_not_exists: bool,
+    ..Default::default()
 });
-literal!(CreateSubscriptionResponse {});
-literal!(DeleteSubscriptionRequest { subscription: String });
-literal!(DeleteSubscriptionResponse {});
-literal!(ListSubscriptionsRequest { prefix: String, after: String, limit: u32, lag: bool });
+literal!(CreateSubscriptionResponse { ..Default::default() });
+literal!(DeleteSubscriptionRequest { subscription: String, ..Default::default() });
+literal!(DeleteSubscriptionResponse { ..Default::default() });
+literal!(ListSubscriptionsRequest {
+    prefix: String,
+    after: String,
+    limit: u32,
+    lag: bool,
+    ..Default::default()
+});
 literal!(ListSubscriptionsResponse {
     durable: Vec<list_subscriptions_response::Durable>,
     more: bool,
     ephemeral: Vec<list_subscriptions_response::Open>,
     silent_nodes: Vec<u32>,
     ephemeral_left_out: u32,
+    ..Default::default()
 });
 literal!(list_subscriptions_response::Durable {
     subscription: String,
@@ -235,6 +325,7 @@ literal!(list_subscriptions_response::Durable {
     attached: Option<list_subscriptions_response::Open>,
     lag: u64,
     partitions: Vec<list_subscriptions_response::Lag>,
+    ..Default::default()
 });
 literal!(list_subscriptions_response::Lag {
     topic: String,
@@ -243,6 +334,7 @@ literal!(list_subscriptions_response::Lag {
     high_watermark: u64,
     lag: u64,
     error: Option<Error>,
+    ..Default::default()
 });
 literal!(list_subscriptions_response::Open {
     node_id: u32,
@@ -253,23 +345,26 @@ literal!(list_subscriptions_response::Open {
     matched: u64,
     unmatched: u64,
     filter_errors: u64,
+    ..Default::default()
 });
-exhaustive!(PatternSyntax { Nats, Amqp });
+variants!(PatternSyntax { Nats, Amqp });
 literal!(CreateQueueRequest {
     queue: String,
     settings: HashMap<String, String>,
     validate_only: bool,
     if_not_exists: bool,
+    ..Default::default()
 });
-literal!(CreateQueueResponse { queue_id: u64, queue: String });
+literal!(CreateQueueResponse { queue_id: u64, queue: String, ..Default::default() });
 literal!(AlterQueueRequest {
     queue: String,
     set: HashMap<String, String>,
     reset: Vec<String>,
     validate_only: bool,
+    ..Default::default()
 });
-literal!(AlterQueueResponse { settings: HashMap<String, String> });
-literal!(DescribeQueueRequest { queue: String });
+literal!(AlterQueueResponse { settings: HashMap<String, String>, ..Default::default() });
+literal!(DescribeQueueRequest { queue: String, ..Default::default() });
 literal!(DescribeQueueResponse {
     queue: String,
     queue_id: u64,
@@ -293,13 +388,25 @@ literal!(DescribeQueueResponse {
     consumers: u32,
     active_consumer: String,
     breaker: i32,
+    ..Default::default()
 });
-literal!(ListQueuesRequest { prefix: String, after: String, limit: u32, counts: bool });
-literal!(ListQueuesResponse { queues: Vec<list_queues_response::Queue>, more: bool });
+literal!(ListQueuesRequest {
+    prefix: String,
+    after: String,
+    limit: u32,
+    counts: bool,
+    ..Default::default()
+});
+literal!(ListQueuesResponse {
+    queues: Vec<list_queues_response::Queue>,
+    more: bool,
+    ..Default::default()
+});
 literal!(list_queues_response::Queue {
     queue: String,
     queue_id: u64,
     counts: Option<list_queues_response::Counts>,
+    ..Default::default()
 });
 literal!(list_queues_response::Counts {
     available: u64,
@@ -307,11 +414,12 @@ literal!(list_queues_response::Counts {
     scheduled: u64,
     moving: u64,
     consumers: u32,
+    ..Default::default()
 });
-literal!(DeleteQueueRequest { queue: String });
-literal!(DeleteQueueResponse {});
-literal!(PurgeQueueRequest { queue: String });
-literal!(PurgeQueueResponse { removed: u64 });
+literal!(DeleteQueueRequest { queue: String, ..Default::default() });
+literal!(DeleteQueueResponse { ..Default::default() });
+literal!(PurgeQueueRequest { queue: String, ..Default::default() });
+literal!(PurgeQueueResponse { removed: u64, ..Default::default() });
 literal!(RedriveRequest {
     queue: String,
     target: String,
@@ -322,6 +430,7 @@ literal!(RedriveRequest {
     filter_kind: i32,
     set_headers: HashMap<String, Bytes>,
     remove_headers: Vec<String>,
+    ..Default::default()
 });
 literal!(RedriveProgress {
     examined: u64,
@@ -330,17 +439,20 @@ literal!(RedriveProgress {
     filter_errors: u64,
     done: bool,
     redrive: u64,
+    ..Default::default()
 });
 literal!(SendRequest {
     queue: String,
     messages: Vec<OutgoingMessage>,
     timeout_ms: u32,
     correlation_id: u64,
+    ..Default::default()
 });
 literal!(SendStreamResponse {
     correlation_id: u64,
     error: Option<Error>,
     results: Vec<send_response::Result>,
+    ..Default::default()
 });
 literal!(OutgoingMessage {
     key: Option<Bytes>,
@@ -352,9 +464,10 @@ literal!(OutgoingMessage {
     priority: u32,
     group: String,
     deduplication_id: String,
+    ..Default::default()
 });
-literal!(SendResponse { results: Vec<send_response::Result> });
-literal!(send_response::Result { message_id: String, duplicate: bool });
+literal!(SendResponse { results: Vec<send_response::Result>, ..Default::default() });
+literal!(send_response::Result { message_id: String, duplicate: bool, ..Default::default() });
 literal!(ReceiveRequest {
     queue: String,
     max_messages: u32,
@@ -362,9 +475,14 @@ literal!(ReceiveRequest {
     wait_ms: u32,
     consumer: String,
     priority: i32,
+    ..Default::default()
 });
-literal!(ReceiveAttemptRequest { receive: Option<ReceiveRequest>, attempt_id: String });
-literal!(ReceiveResponse { messages: Vec<IncomingMessage> });
+literal!(ReceiveAttemptRequest {
+    receive: Option<ReceiveRequest>,
+    attempt_id: String,
+    ..Default::default()
+});
+literal!(ReceiveResponse { messages: Vec<IncomingMessage>, ..Default::default() });
 literal!(IncomingMessage {
     message_id: String,
     receipt: String,
@@ -377,6 +495,7 @@ literal!(IncomingMessage {
     until_ms: i64,
     group: String,
     priority: u32,
+    ..Default::default()
 });
 literal!(StreamingReceiveRequest {
     queue: String,
@@ -385,29 +504,37 @@ literal!(StreamingReceiveRequest {
     settlements: Vec<Settlement>,
     consumer: String,
     priority: i32,
+    ..Default::default()
 });
 literal!(StreamingReceiveResponse {
     messages: Vec<IncomingMessage>,
     results: Vec<settle_response::Result>,
+    ..Default::default()
 });
-literal!(Settlement { receipt: String, action: Option<settlement::Action> });
-literal!(settlement::Acknowledged { even_if_ended: bool });
+literal!(Settlement { receipt: String, action: Option<settlement::Action>, ..Default::default() });
+literal!(settlement::Acknowledged { even_if_ended: bool, ..Default::default() });
 literal!(settlement::Released {
     delay_ms: Option<u64>,
     failed: bool,
     error_class: String,
     error: String,
     unattempted: bool,
+    ..Default::default()
 });
-literal!(settlement::Rejected { error: String, error_class: String });
-literal!(settlement::Extended { lease_ms: u64 });
-exhaustive!(settlement::Action {
+literal!(settlement::Rejected { error: String, error_class: String, ..Default::default() });
+literal!(settlement::Extended { lease_ms: u64, ..Default::default() });
+variants!(settlement::Action {
     Acknowledge(settlement::Acknowledged),
     Release(settlement::Released),
     Reject(settlement::Rejected),
     Extend(settlement::Extended),
 });
-literal!(AcknowledgeRequest { queue: String, receipts: Vec<String>, even_if_ended: bool });
+literal!(AcknowledgeRequest {
+    queue: String,
+    receipts: Vec<String>,
+    even_if_ended: bool,
+    ..Default::default()
+});
 literal!(ReleaseRequest {
     queue: String,
     receipts: Vec<String>,
@@ -416,20 +543,41 @@ literal!(ReleaseRequest {
     error_class: String,
     error: String,
     unattempted: bool,
+    ..Default::default()
 });
 literal!(RejectRequest {
     queue: String,
     receipts: Vec<String>,
     error: String,
     error_class: String,
+    ..Default::default()
 });
-literal!(ExtendRequest { queue: String, receipts: Vec<String>, lease_ms: u64 });
-literal!(SettleResponse { results: Vec<settle_response::Result> });
-literal!(settle_response::Result { receipt: String, error: Option<Error>, lease_until_ms: i64 });
-literal!(PeekRequest { queue: String, from: u64, max_messages: u32 });
-literal!(PeekResponse { messages: Vec<peek_response::Peeked>, next: u64, more: bool });
-literal!(peek_response::Peeked { message: Option<IncomingMessage>, standing: i32 });
-exhaustive!(peek_response::Standing { Unspecified, Available, Leased, Scheduled, Moving });
+literal!(ExtendRequest {
+    queue: String,
+    receipts: Vec<String>,
+    lease_ms: u64,
+    ..Default::default()
+});
+literal!(SettleResponse { results: Vec<settle_response::Result>, ..Default::default() });
+literal!(settle_response::Result {
+    receipt: String,
+    error: Option<Error>,
+    lease_until_ms: i64,
+    ..Default::default()
+});
+literal!(PeekRequest { queue: String, from: u64, max_messages: u32, ..Default::default() });
+literal!(PeekResponse {
+    messages: Vec<peek_response::Peeked>,
+    next: u64,
+    more: bool,
+    ..Default::default()
+});
+literal!(peek_response::Peeked {
+    message: Option<IncomingMessage>,
+    standing: i32,
+    ..Default::default()
+});
+variants!(peek_response::Standing { Unspecified, Available, Leased, Scheduled, Moving });
 literal!(RedriveTask {
     redrive: u64,
     status: i32,
@@ -439,17 +587,18 @@ literal!(RedriveTask {
     started_ms: i64,
     changed_ms: i64,
     failure: String,
+    ..Default::default()
 });
-literal!(StartRedriveResponse { redrive: u64 });
-literal!(ListRedrivesRequest { queue: String });
-literal!(ListRedrivesResponse { redrives: Vec<RedriveTask> });
-literal!(DescribeRedriveRequest { queue: String, redrive: u64 });
-literal!(DescribeRedriveResponse { redrive: Option<RedriveTask> });
-literal!(CancelRedriveRequest { queue: String, redrive: u64 });
-literal!(CancelRedriveResponse { status: i32 });
-exhaustive!(BreakerState { Unspecified, Closed, Open, HalfOpen });
-exhaustive!(RedriveFilterKind { Cel, SnsAttributes, SnsBody });
-exhaustive!(RedriveStatus { Unspecified, Running, Completed, Cancelling, Cancelled, Failed });
+literal!(StartRedriveResponse { redrive: u64, ..Default::default() });
+literal!(ListRedrivesRequest { queue: String, ..Default::default() });
+literal!(ListRedrivesResponse { redrives: Vec<RedriveTask>, ..Default::default() });
+literal!(DescribeRedriveRequest { queue: String, redrive: u64, ..Default::default() });
+literal!(DescribeRedriveResponse { redrive: Option<RedriveTask>, ..Default::default() });
+literal!(CancelRedriveRequest { queue: String, redrive: u64, ..Default::default() });
+literal!(CancelRedriveResponse { status: i32, ..Default::default() });
+variants!(BreakerState { Unspecified, Closed, Open, HalfOpen });
+variants!(RedriveFilterKind { Cel, SnsAttributes, SnsBody });
+variants!(RedriveStatus { Unspecified, Running, Completed, Cancelling, Cancelled, Failed });
 literal!(Exchange {
     exchange: String,
     kind: i32,
@@ -460,15 +609,20 @@ literal!(Exchange {
     auto_delete: bool,
     delayed: bool,
     labels: Vec<String>,
+    ..Default::default()
 });
-literal!(CreateExchangeRequest { exchange: Option<Exchange> });
-literal!(CreateExchangeResponse { created: bool });
-literal!(DeleteExchangeRequest { exchange: String, if_unused: bool });
-literal!(DeleteExchangeResponse { unbound: u64 });
-literal!(ListExchangesRequest { prefix: String, after: String, limit: u32 });
-literal!(ListExchangesResponse { exchanges: Vec<Exchange>, more: bool });
-literal!(DescribeExchangeRequest { exchange: String });
-literal!(DescribeExchangeResponse { exchange: Option<Exchange>, bindings_from: u64 });
+literal!(CreateExchangeRequest { exchange: Option<Exchange>, ..Default::default() });
+literal!(CreateExchangeResponse { created: bool, ..Default::default() });
+literal!(DeleteExchangeRequest { exchange: String, if_unused: bool, ..Default::default() });
+literal!(DeleteExchangeResponse { unbound: u64, ..Default::default() });
+literal!(ListExchangesRequest { prefix: String, after: String, limit: u32, ..Default::default() });
+literal!(ListExchangesResponse { exchanges: Vec<Exchange>, more: bool, ..Default::default() });
+literal!(DescribeExchangeRequest { exchange: String, ..Default::default() });
+literal!(DescribeExchangeResponse {
+    exchange: Option<Exchange>,
+    bindings_from: u64,
+    ..Default::default()
+});
 literal!(Binding {
     exchange: String,
     key: String,
@@ -477,28 +631,40 @@ literal!(Binding {
     filter: Option<ContentFilter>,
     to_topic: bool,
     destination: Option<binding::Destination>,
+    ..Default::default()
 });
-literal!(binding::Argument { name: String, value: Option<Bytes> });
-exhaustive!(binding::PatternSyntax { Unspecified, Nats });
-exhaustive!(binding::Destination { Queue(String), ToExchange(String) });
-literal!(BindRequest { binding: Option<Binding> });
-literal!(BindResponse { created: bool });
-literal!(UnbindRequest { binding: Option<Binding> });
-literal!(UnbindResponse { removed: bool });
+literal!(binding::Argument { name: String, value: Option<Bytes>, ..Default::default() });
+variants!(binding::PatternSyntax { Unspecified, Nats });
+variants!(binding::Destination { Queue(String), ToExchange(String) });
+literal!(BindRequest { binding: Option<Binding>, ..Default::default() });
+literal!(BindResponse { created: bool, ..Default::default() });
+literal!(UnbindRequest { binding: Option<Binding>, ..Default::default() });
+literal!(UnbindResponse { removed: bool, ..Default::default() });
 literal!(ListBindingsRequest {
     exchange: Option<String>,
     after: u64,
     limit: u32,
     destination: Option<list_bindings_request::Destination>,
+    ..Default::default()
 });
-exhaustive!(list_bindings_request::Destination { Queue(String), ToExchange(String) });
-literal!(ListBindingsResponse { bindings: Vec<list_bindings_response::Listed>, more: bool });
-literal!(list_bindings_response::Listed { id: u64, binding: Option<Binding>, created_ms: i64 });
+variants!(list_bindings_request::Destination { Queue(String), ToExchange(String) });
+literal!(ListBindingsResponse {
+    bindings: Vec<list_bindings_response::Listed>,
+    more: bool,
+    ..Default::default()
+});
+literal!(list_bindings_response::Listed {
+    id: u64,
+    binding: Option<Binding>,
+    created_ms: i64,
+    ..Default::default()
+});
 literal!(PublishRequest {
     exchange: String,
     messages: Vec<Publication>,
     timeout_ms: u32,
     correlation_id: u64,
+    ..Default::default()
 });
 literal!(Publication {
     routing_key: String,
@@ -506,15 +672,22 @@ literal!(Publication {
     message: Option<OutgoingMessage>,
     cc: Vec<String>,
     bcc: Vec<String>,
+    ..Default::default()
 });
-literal!(PublishResponse { results: Vec<publish_response::Result> });
-literal!(publish_response::Result { error: Option<Error>, queues: u32, message_ids: Vec<String> });
+literal!(PublishResponse { results: Vec<publish_response::Result>, ..Default::default() });
+literal!(publish_response::Result {
+    error: Option<Error>,
+    queues: u32,
+    message_ids: Vec<String>,
+    ..Default::default()
+});
 literal!(PublishStreamResponse {
     correlation_id: u64,
     error: Option<Error>,
     results: Vec<publish_response::Result>,
+    ..Default::default()
 });
-exhaustive!(ExchangeKind {
+variants!(ExchangeKind {
     Unspecified,
     Direct,
     Topic,
@@ -524,14 +697,21 @@ exhaustive!(ExchangeKind {
     Random,
     ModulusHash,
 });
-literal!(TopicPartition { topic: String, partition: u32 });
-literal!(GroupOffset { topic: String, partition: u32, offset: u64, metadata: String });
+literal!(TopicPartition { topic: String, partition: u32, ..Default::default() });
+literal!(GroupOffset {
+    topic: String,
+    partition: u32,
+    offset: u64,
+    metadata: String,
+    ..Default::default()
+});
 literal!(JoinGroupRequest {
     member: Option<join_group_request::Member>,
     commit: Vec<GroupOffset>,
     commit_id: u64,
     released: Vec<TopicPartition>,
     leave: bool,
+    ..Default::default()
 });
 literal!(join_group_request::Member {
     group: String,
@@ -546,10 +726,12 @@ literal!(join_group_request::Member {
     session_ms: u32,
     rebalance_ms: u32,
     client: String,
+    ..Default::default()
 });
 literal!(JoinGroupResponse {
     assignment: Option<join_group_response::Assignment>,
     committed: Option<join_group_response::Committed>,
+    ..Default::default()
 });
 literal!(join_group_response::Assignment {
     member_id: String,
@@ -557,20 +739,40 @@ literal!(join_group_response::Assignment {
     session_ms: u32,
     partitions: Vec<join_group_response::Assigned>,
     more: bool,
+    ..Default::default()
 });
-literal!(join_group_response::Assigned { topic: String, partition: u32, offset: Option<u64> });
+literal!(join_group_response::Assigned {
+    topic: String,
+    partition: u32,
+    offset: Option<u64>,
+    ..Default::default()
+});
 literal!(join_group_response::Committed {
     commit_id: u64,
     failures: Vec<join_group_response::Failure>,
+    ..Default::default()
 });
-literal!(join_group_response::Failure { topic: String, partition: u32, error: Option<Error> });
+literal!(join_group_response::Failure {
+    topic: String,
+    partition: u32,
+    error: Option<Error>,
+    ..Default::default()
+});
 literal!(ResetOffsetsRequest {
     group: String,
     offsets: Vec<GroupOffset>,
     forget: Vec<TopicPartition>,
+    ..Default::default()
 });
-literal!(ResetOffsetsResponse { failures: Vec<join_group_response::Failure> });
-literal!(DescribeGroupRequest { group: String, after: Option<TopicPartition> });
+literal!(ResetOffsetsResponse {
+    failures: Vec<join_group_response::Failure>,
+    ..Default::default()
+});
+literal!(DescribeGroupRequest {
+    group: String,
+    after: Option<TopicPartition>,
+    ..Default::default()
+});
 literal!(DescribeGroupResponse {
     state: i32,
     kind: i32,
@@ -580,6 +782,7 @@ literal!(DescribeGroupResponse {
     members_left_out: u32,
     offsets: Vec<GroupLag>,
     more: bool,
+    ..Default::default()
 });
 literal!(GroupMember {
     member_id: String,
@@ -587,6 +790,7 @@ literal!(GroupMember {
     client: String,
     host: String,
     partitions: Vec<TopicPartition>,
+    ..Default::default()
 });
 literal!(GroupLag {
     topic: String,
@@ -597,14 +801,27 @@ literal!(GroupLag {
     end_offset: Option<u64>,
     records: Option<u64>,
     oldest_ms: Option<i64>,
+    ..Default::default()
 });
-literal!(ListGroupsRequest { after: String, limit: u32 });
-literal!(ListGroupsResponse { groups: Vec<ListedGroup>, more: bool, silent_shards: Vec<u32> });
-literal!(ListedGroup { group: String, kind: i32, members: u32, epoch: u32, changed_ms: i64 });
-literal!(DeleteGroupRequest { group: String });
-literal!(DeleteGroupResponse {});
-exhaustive!(GroupState { Unspecified, Empty, Rebalancing, Stable });
-exhaustive!(GroupKind { Unspecified, Offsets, Classic, Consumer });
+literal!(ListGroupsRequest { after: String, limit: u32, ..Default::default() });
+literal!(ListGroupsResponse {
+    groups: Vec<ListedGroup>,
+    more: bool,
+    silent_shards: Vec<u32>,
+    ..Default::default()
+});
+literal!(ListedGroup {
+    group: String,
+    kind: i32,
+    members: u32,
+    epoch: u32,
+    changed_ms: i64,
+    ..Default::default()
+});
+literal!(DeleteGroupRequest { group: String, ..Default::default() });
+literal!(DeleteGroupResponse { ..Default::default() });
+variants!(GroupState { Unspecified, Empty, Rebalancing, Stable });
+variants!(GroupKind { Unspecified, Offsets, Classic, Consumer });
 literal!(RequestRequest {
     queue: String,
     body: Bytes,
@@ -613,12 +830,14 @@ literal!(RequestRequest {
     timeout_ms: u32,
     priority: u32,
     group: String,
+    ..Default::default()
 });
 literal!(RequestResponse {
     body: Bytes,
     headers: Vec<Header>,
     error: Option<String>,
     correlation_id: String,
+    ..Default::default()
 });
 literal!(ReplyRequest {
     reply_to: String,
@@ -626,30 +845,34 @@ literal!(ReplyRequest {
     headers: Vec<Header>,
     error: Option<String>,
     correlation_id: String,
+    ..Default::default()
 });
-literal!(ReplyResponse {});
+literal!(ReplyResponse { ..Default::default() });
 literal!(CreateTopicRequest {
     topic: String,
     partitions: u32,
     settings: HashMap<String, String>,
     validate_only: bool,
     if_not_exists: bool,
+    ..Default::default()
 });
-literal!(CreateTopicResponse { topic_id: u64, partitions: u32 });
+literal!(CreateTopicResponse { topic_id: u64, partitions: u32, ..Default::default() });
 literal!(AlterTopicRequest {
     topic: String,
     set: HashMap<String, String>,
     reset: Vec<String>,
     validate_only: bool,
+    ..Default::default()
 });
-literal!(AlterTopicResponse { settings: HashMap<String, String> });
-literal!(DescribeTopicRequest { topic: String });
+literal!(AlterTopicResponse { settings: HashMap<String, String>, ..Default::default() });
+literal!(DescribeTopicRequest { topic: String, ..Default::default() });
 literal!(PartitionDescription {
     info: Option<PartitionInfo>,
     log_start_offset: u64,
     high_watermark: u64,
     bytes: u64,
     known: bool,
+    ..Default::default()
 });
 literal!(DescribeTopicResponse {
     topic: String,
@@ -657,41 +880,49 @@ literal!(DescribeTopicResponse {
     settings: HashMap<String, String>,
     partitions: Vec<PartitionDescription>,
     is_queue: bool,
+    ..Default::default()
 });
-literal!(ListTopicsRequest { prefix: String, after: String, limit: u32 });
-literal!(ListTopicsResponse { topics: Vec<list_topics_response::Topic>, more: bool });
+literal!(ListTopicsRequest { prefix: String, after: String, limit: u32, ..Default::default() });
+literal!(ListTopicsResponse {
+    topics: Vec<list_topics_response::Topic>,
+    more: bool,
+    ..Default::default()
+});
 literal!(list_topics_response::Topic {
     topic: String,
     topic_id: u64,
     partitions: u32,
     is_queue: bool,
+    ..Default::default()
 });
-literal!(DeleteTopicRequest { topic: String });
-literal!(DeleteTopicResponse {});
-literal!(AddPartitionsRequest { topic: String, partitions: u32 });
-literal!(AddPartitionsResponse { partitions: u32 });
-literal!(WhoAmIRequest {});
-literal!(WhoAmIResponse { name: String, roles: Vec<String> });
-literal!(Quota { connections: u32, requests_per_s: u32, bytes_per_s: u64 });
+literal!(DeleteTopicRequest { topic: String, ..Default::default() });
+literal!(DeleteTopicResponse { ..Default::default() });
+literal!(AddPartitionsRequest { topic: String, partitions: u32, ..Default::default() });
+literal!(AddPartitionsResponse { partitions: u32, ..Default::default() });
+literal!(WhoAmIRequest { ..Default::default() });
+literal!(WhoAmIResponse { name: String, roles: Vec<String>, ..Default::default() });
+literal!(Quota { connections: u32, requests_per_s: u32, bytes_per_s: u64, ..Default::default() });
 literal!(CreateUserRequest {
     name: String,
     password: String,
     roles: Vec<String>,
     quota: Option<Quota>,
+    ..Default::default()
 });
-literal!(CreateUserResponse {});
+literal!(CreateUserResponse { ..Default::default() });
 literal!(AlterUserRequest {
     name: String,
     password: Option<String>,
     roles: Option<RoleNames>,
     disabled: Option<bool>,
     quota: Option<Quota>,
+    ..Default::default()
 });
-literal!(RoleNames { names: Vec<String> });
-literal!(AlterUserResponse {});
-literal!(DeleteUserRequest { name: String });
-literal!(DeleteUserResponse {});
-literal!(ListUsersRequest { after: String, limit: u32 });
+literal!(RoleNames { names: Vec<String>, ..Default::default() });
+literal!(AlterUserResponse { ..Default::default() });
+literal!(DeleteUserRequest { name: String, ..Default::default() });
+literal!(DeleteUserResponse { ..Default::default() });
+literal!(ListUsersRequest { after: String, limit: u32, ..Default::default() });
 literal!(UserDescription {
     name: String,
     roles: Vec<String>,
@@ -700,19 +931,20 @@ literal!(UserDescription {
     disabled: bool,
     quota: Option<Quota>,
     created_ms: i64,
+    ..Default::default()
 });
-literal!(AccessKeyDescription { id: String, created_ms: i64 });
-literal!(ListUsersResponse { users: Vec<UserDescription>, more: bool });
-literal!(CreateAccessKeyRequest { user: String });
-literal!(CreateAccessKeyResponse { id: String, secret: String });
-literal!(DeleteAccessKeyRequest { user: String, id: String });
-literal!(DeleteAccessKeyResponse {});
-literal!(CreateRoleRequest { name: String });
-literal!(CreateRoleResponse {});
-literal!(DeleteRoleRequest { name: String });
-literal!(DeleteRoleResponse {});
-literal!(ListRolesRequest {});
-literal!(ListRolesResponse { names: Vec<String> });
+literal!(AccessKeyDescription { id: String, created_ms: i64, ..Default::default() });
+literal!(ListUsersResponse { users: Vec<UserDescription>, more: bool, ..Default::default() });
+literal!(CreateAccessKeyRequest { user: String, ..Default::default() });
+literal!(CreateAccessKeyResponse { id: String, secret: String, ..Default::default() });
+literal!(DeleteAccessKeyRequest { user: String, id: String, ..Default::default() });
+literal!(DeleteAccessKeyResponse { ..Default::default() });
+literal!(CreateRoleRequest { name: String, ..Default::default() });
+literal!(CreateRoleResponse { ..Default::default() });
+literal!(DeleteRoleRequest { name: String, ..Default::default() });
+literal!(DeleteRoleResponse { ..Default::default() });
+literal!(ListRolesRequest { ..Default::default() });
+literal!(ListRolesResponse { names: Vec<String>, ..Default::default() });
 literal!(Rule {
     deny: bool,
     rights: Vec<i32>,
@@ -720,17 +952,23 @@ literal!(Rule {
     name: String,
     prefix: bool,
     who: Option<rule::Who>,
+    ..Default::default()
 });
-exhaustive!(rule::Who { User(String), Role(String) });
-literal!(AddRuleRequest { rule: Option<Rule> });
-literal!(AddRuleResponse { rule_id: u64, existed: bool });
-literal!(DeleteRuleRequest { rule_id: u64 });
-literal!(DeleteRuleResponse {});
-literal!(ListRulesRequest {});
-literal!(ListRulesResponse { rules: Vec<list_rules_response::Numbered> });
-literal!(list_rules_response::Numbered { rule_id: u64, rule: Option<Rule>, created_ms: i64 });
-exhaustive!(Right { Unspecified, Read, Write, Create, Alter, Delete, Describe, All });
-exhaustive!(ThingKind {
+variants!(rule::Who { User(String), Role(String) });
+literal!(AddRuleRequest { rule: Option<Rule>, ..Default::default() });
+literal!(AddRuleResponse { rule_id: u64, existed: bool, ..Default::default() });
+literal!(DeleteRuleRequest { rule_id: u64, ..Default::default() });
+literal!(DeleteRuleResponse { ..Default::default() });
+literal!(ListRulesRequest { ..Default::default() });
+literal!(ListRulesResponse { rules: Vec<list_rules_response::Numbered>, ..Default::default() });
+literal!(list_rules_response::Numbered {
+    rule_id: u64,
+    rule: Option<Rule>,
+    created_ms: i64,
+    ..Default::default()
+});
+variants!(Right { Unspecified, Read, Write, Create, Alter, Delete, Describe, All });
+variants!(ThingKind {
     Unspecified,
     Topic,
     Queue,
@@ -740,7 +978,7 @@ exhaustive!(ThingKind {
     Cluster,
     Access,
 });
-literal!(DescribeClusterRequest {});
+literal!(DescribeClusterRequest { ..Default::default() });
 literal!(NodeDescription {
     node_id: u32,
     client_address: String,
@@ -754,14 +992,21 @@ literal!(NodeDescription {
     version: String,
     disk_free_bytes: u64,
     disk_total_bytes: u64,
+    ..Default::default()
 });
-literal!(ReplicaDescription { node_id: u32, state: i32, behind_entries: u64 });
+literal!(ReplicaDescription {
+    node_id: u32,
+    state: i32,
+    behind_entries: u64,
+    ..Default::default()
+});
 literal!(ShardHealth {
     has_quorum: bool,
     at_risk: bool,
     under_replicated: bool,
     replicas_wanted: u32,
     replicas: Vec<ReplicaDescription>,
+    ..Default::default()
 });
 literal!(ShardDescription {
     shard: u32,
@@ -771,6 +1016,7 @@ literal!(ShardDescription {
     moving: Vec<u32>,
     partitions: u32,
     health: Option<ShardHealth>,
+    ..Default::default()
 });
 literal!(Problem {
     severity: i32,
@@ -780,8 +1026,9 @@ literal!(Problem {
     since_ms: i64,
     nodes: Vec<u32>,
     shards: Vec<u32>,
+    ..Default::default()
 });
-literal!(ClusterHealth { whole: bool, problems: Vec<Problem>, time_ms: i64 });
+literal!(ClusterHealth { whole: bool, problems: Vec<Problem>, time_ms: i64, ..Default::default() });
 literal!(DescribeClusterResponse {
     cluster_id: String,
     feature_level: u32,
@@ -790,29 +1037,41 @@ literal!(DescribeClusterResponse {
     answered_by: u32,
     version: String,
     health: Option<ClusterHealth>,
+    ..Default::default()
 });
-literal!(AddNodeRequest { node_id: u32, client_address: String, peer_address: String });
-literal!(AddNodeResponse {});
-literal!(RemoveNodeRequest { node_id: u32 });
-literal!(RemoveNodeResponse { shards_to_move: u32 });
-literal!(KeepNodeRequest { node_id: u32 });
-literal!(KeepNodeResponse {});
-literal!(MoveShardRequest { shard: u32, nodes: Vec<u32> });
-literal!(MoveShardResponse {});
-literal!(TransferLeadershipRequest { shard: u32, to_node: u32 });
-literal!(TransferLeadershipResponse {});
-literal!(RebalanceRequest { dry_run: bool });
+literal!(AddNodeRequest {
+    node_id: u32,
+    client_address: String,
+    peer_address: String,
+    ..Default::default()
+});
+literal!(AddNodeResponse { ..Default::default() });
+literal!(RemoveNodeRequest { node_id: u32, ..Default::default() });
+literal!(RemoveNodeResponse { shards_to_move: u32, ..Default::default() });
+literal!(KeepNodeRequest { node_id: u32, ..Default::default() });
+literal!(KeepNodeResponse { ..Default::default() });
+literal!(MoveShardRequest { shard: u32, nodes: Vec<u32>, ..Default::default() });
+literal!(MoveShardResponse { ..Default::default() });
+literal!(TransferLeadershipRequest { shard: u32, to_node: u32, ..Default::default() });
+literal!(TransferLeadershipResponse { ..Default::default() });
+literal!(RebalanceRequest { dry_run: bool, ..Default::default() });
 literal!(RebalanceResponse {
     moves: Vec<rebalance_response::Move>,
     transfers: Vec<rebalance_response::Transfer>,
+    ..Default::default()
 });
-literal!(rebalance_response::Move { shard: u32, from: Vec<u32>, to: Vec<u32> });
-literal!(rebalance_response::Transfer { shard: u32, from: u32, to: u32 });
-literal!(RaiseFeatureLevelRequest { level: u32 });
-literal!(RaiseFeatureLevelResponse { feature_level: u32 });
-exhaustive!(NodeState { Unspecified, Active, Draining, Removed });
-exhaustive!(ReplicaState { Unspecified, CaughtUp, Behind, Unreachable, Rebuilding });
-exhaustive!(Severity { Unspecified, Notice, Warning, Critical });
+literal!(rebalance_response::Move {
+    shard: u32,
+    from: Vec<u32>,
+    to: Vec<u32>,
+    ..Default::default()
+});
+literal!(rebalance_response::Transfer { shard: u32, from: u32, to: u32, ..Default::default() });
+literal!(RaiseFeatureLevelRequest { level: u32, ..Default::default() });
+literal!(RaiseFeatureLevelResponse { feature_level: u32, ..Default::default() });
+variants!(NodeState { Unspecified, Active, Draining, Removed });
+variants!(ReplicaState { Unspecified, CaughtUp, Behind, Unreachable, Rebuilding });
+variants!(Severity { Unspecified, Notice, Warning, Critical });
 fields!(RecordBackupRequest { time_ms: i64 });
 implements!(RecordBackupResponse: Default);
 fields!(CreateStoreRequest { store: String });

@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 
 use clap::{Args, Subcommand, ValueEnum};
-use kontiki_client::{Admin, latest as v1};
+use kontiki_client::{Admin, v1};
 use serde_json::{Value, json};
 
 use crate::commands::topic::print_result;
@@ -172,7 +172,7 @@ async fn add(admin: &Admin, args: RuleArgs, deny: bool, json: bool) -> Result<()
     let rule = rule(args, deny);
     let text = rule_words(&rule).join(" ");
     let request = v1::AddRuleRequest { rule: Some(rule), ..Default::default() };
-    let added = admin.latest().add_rule(request).await?;
+    let added = admin.add_rule(request).await?;
     if !added.warning.is_empty() {
         output::notice(&format!("warning: {}", added.warning));
     }
@@ -194,7 +194,7 @@ async fn check(admin: &Admin, args: CheckArgs, json: bool) -> Result<(), Command
     (request.right, request.kind) = (right.wire().into(), kind.wire().into());
     request.login = login.map_or(0, |login| login.wire().into());
     request.name = name.unwrap_or_default();
-    let answer = admin.latest().check_permission(request).await?;
+    let answer = admin.check_permission(request).await?;
     let (login, reason) = (Login::shown(answer.login()), &answer.reason);
     let text =
         format!("{} ({login} login): {reason}", if answer.allowed { "Allowed" } else { "Denied" });
@@ -233,7 +233,7 @@ fn rule_words(rule: &v1::Rule) -> [String; 5] {
 }
 
 async fn list(admin: &Admin, json: bool) -> Result<(), CommandError> {
-    let rules = admin.latest().list_rules(v1::ListRulesRequest {}).await?.rules;
+    let rules = admin.list_rules(v1::ListRulesRequest {}).await?.rules;
     let rows = rules.iter().map(|one| {
         let rule = one.rule.clone().unwrap_or_default();
         (one.rule_id, rule_words(&rule))

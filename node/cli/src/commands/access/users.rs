@@ -6,7 +6,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use clap::{Args, Subcommand};
 use kontiki_archive::users::all as all_users;
-use kontiki_client::{Admin, latest, v1};
+use kontiki_client::{Admin, v1};
 use serde_json::{Value, json};
 
 use crate::commands::security::read_password;
@@ -238,9 +238,9 @@ async fn create(admin: &Admin, args: CreateArgs, json: bool) -> Result<(), Comma
 
 async fn alter(admin: &Admin, args: AlterArgs, json: bool) -> Result<(), CommandError> {
     let AlterArgs { name, roles, no_roles, disable, enable, local, external, quota } = args;
-    let mut origin = latest::SetUserOriginRequest::default();
+    let mut origin = v1::SetUserOriginRequest::default();
     origin.name.clone_from(&name);
-    origin.set_origin(if local { latest::UserOrigin::Local } else { latest::UserOrigin::External });
+    origin.set_origin(if local { v1::UserOrigin::Local } else { v1::UserOrigin::External });
     let has_roles = no_roles || !roles.is_empty();
     let request = v1::AlterUserRequest {
         name: name.clone(),
@@ -254,18 +254,18 @@ async fn alter(admin: &Admin, args: AlterArgs, json: bool) -> Result<(), Command
     quota.apply(admin, &name).await?;
     // In this order, a token gets no role that it has neither before nor after the command.
     if local {
-        admin.latest().set_user_origin(origin.clone()).await?;
+        admin.set_user_origin(origin.clone()).await?;
     }
     admin.alter_user(request).await?;
     if external {
-        admin.latest().set_user_origin(origin).await?;
+        admin.set_user_origin(origin).await?;
     }
     print_result(json, &format!("Updated user {name}"), || json!({ "user": name }))
 }
 
 async fn delete(admin: &Admin, name: String, json: bool) -> Result<(), CommandError> {
-    let request = latest::DeleteUserRequest { name: name.clone() };
-    let feeds = admin.latest().delete_user(request).await?.paused_feeds;
+    let request = v1::DeleteUserRequest { name: name.clone() };
+    let feeds = admin.delete_user(request).await?.paused_feeds;
     if json {
         return output::json(&json!({ "user": name, "paused_feeds": feeds }));
     }
@@ -283,7 +283,7 @@ async fn list(admin: &Admin, json: bool) -> Result<(), CommandError> {
         let users: Vec<Value> = users.iter().map(user_json).collect();
         return output::json(&json!({ "users": users }));
     }
-    let row = |user: &latest::UserDescription| {
+    let row = |user: &v1::UserDescription| {
         let authentication = match (user.disabled, user.has_password) {
             (true, _) => "locked out",
             (false, true) => "password",
@@ -299,13 +299,13 @@ async fn list(admin: &Admin, json: bool) -> Result<(), CommandError> {
     )
 }
 
-fn origin(user: &latest::UserDescription) -> Option<&'static str> {
-    use latest::UserOrigin::{External, Local, Unknown};
+fn origin(user: &v1::UserDescription) -> Option<&'static str> {
+    use v1::UserOrigin::{External, Local, Unknown};
     let names = [(Local, "local"), (External, "external"), (Unknown, "unknown")];
     names.into_iter().find(|(origin, _)| *origin == user.origin()).map(|(_, name)| name)
 }
 
-fn user_json(user: &latest::UserDescription) -> Value {
+fn user_json(user: &v1::UserDescription) -> Value {
     let quota = user.quota.as_ref().map(|quota| {
         json!({
             "connections": quota.connections,

@@ -1,6 +1,6 @@
 //! Prints the changes of a plan.
 
-use kontiki_client::latest::{DefinitionChange, DefinitionNote, PlanDefinitionsResponse};
+use kontiki_client::v1::{DefinitionChange, DefinitionNote, PlanDefinitionsResponse};
 use serde_json::{Value, json};
 
 use super::file::File;

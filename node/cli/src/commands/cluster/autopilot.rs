@@ -1,7 +1,7 @@
 //! `kontiki cluster autopilot`: sets the autopilot's mode, or shows it with the replica moves.
 
 use clap::ValueEnum;
-use kontiki_client::{Admin, latest as v1};
+use kontiki_client::{Admin, v1};
 use serde_json::{Value, json};
 
 use super::describe::copy_progress;
@@ -28,13 +28,13 @@ pub(super) async fn run(admin: &Admin, mode: Option<Mode>, json: bool) -> Result
     };
     let mut request = v1::SetAutopilotRequest::default();
     request.set_mode(mode);
-    admin.latest().set_autopilot(request).await?;
+    admin.set_autopilot(request).await?;
     let text = format!("Set the autopilot to {}; running moves continue", mode_name(mode));
     super::print_result(json, &text, || json!({ "autopilot": mode_name(mode) }))
 }
 
 async fn show(admin: &Admin, json: bool) -> Result<(), CommandError> {
-    let cluster = admin.latest().describe_cluster(v1::DescribeClusterRequest {}).await?;
+    let cluster = admin.describe_cluster(v1::DescribeClusterRequest {}).await?;
     if json {
         let mode = mode_name(cluster.autopilot());
         return output::json(&json!({ "autopilot": mode, "moves": moves_json(&cluster) }));

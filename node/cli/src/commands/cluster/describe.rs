@@ -1,7 +1,7 @@
 //! `kontiki cluster describe`: prints nodes and shards as tables.
 
 use kontiki_broker::FeatureLevel;
-use kontiki_client::{Admin, latest as v1};
+use kontiki_client::{Admin, v1};
 use serde_json::{Value, json};
 
 use super::{autopilot, health};
@@ -9,7 +9,7 @@ use crate::commands::output::{self, format_duration, line, list};
 use crate::commands::{CommandError, moves};
 
 pub(super) async fn run(admin: &Admin, json: bool) -> Result<(), CommandError> {
-    let cluster = admin.latest().describe_cluster(v1::DescribeClusterRequest {}).await?;
+    let cluster = admin.describe_cluster(v1::DescribeClusterRequest {}).await?;
     let partition_moves = partition_moves(admin, &cluster).await;
     if json {
         let mut document = cluster_json(&cluster);
@@ -54,7 +54,7 @@ async fn partition_moves(
     if cluster.feature_level < FeatureLevel::FLOOR.0 {
         return None;
     }
-    match admin.latest().list_partition_moves(v1::ListPartitionMovesRequest::default()).await {
+    match admin.list_partition_moves(v1::ListPartitionMovesRequest::default()).await {
         Ok(response) => Some(response.moves),
         Err(error) => {
             output::notice(&format!("cannot list partition moves: {}", error.message));

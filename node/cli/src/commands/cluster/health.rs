@@ -4,7 +4,7 @@ use std::io::ErrorKind;
 use std::net::SocketAddr;
 
 use clap::Args;
-use kontiki_client::{Admin, latest as v1};
+use kontiki_client::{Admin, v1};
 use serde_json::{Value, json};
 use tokio::net::TcpStream;
 
@@ -47,7 +47,7 @@ pub(super) async fn run(admin: &Admin, args: HealthArgs, json: bool) -> Result<(
             });
         return print_health(&result.await?, nodes, json);
     }
-    let cluster = admin.latest().describe_cluster(v1::DescribeClusterRequest {}).await?;
+    let cluster = admin.describe_cluster(v1::DescribeClusterRequest {}).await?;
     print_health(&cluster, nodes, json)?;
     match unhealthy_reason(&cluster, nodes) {
         None if is_restoring(&cluster) => Err(CommandError::conflict("the restore is unfinished")),

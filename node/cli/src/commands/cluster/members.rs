@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use kontiki_client::{Admin, latest as v1};
+use kontiki_client::{Admin, v1};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -48,7 +48,7 @@ pub(super) async fn remove(
     let json = globals.is_json();
     let mut nodes = args.nodes;
     if let Some(above) = args.above {
-        let cluster = match admin.latest().describe_cluster(v1::DescribeClusterRequest {}).await {
+        let cluster = match admin.describe_cluster(v1::DescribeClusterRequest {}).await {
             // This must not block the rollback that repairs the cluster.
             Err(error) if args.deployed.is_some_and(|count| count <= above) => {
                 output::notice(&format!("warning: cannot list the nodes: {}", error.message));
@@ -67,10 +67,7 @@ pub(super) async fn remove(
     }
     // The cluster checks one node at a time, so it could refuse a node after accepting others.
     if nodes.len() > 1 && !args.cancel {
-        check_removal(
-            &admin.latest().describe_cluster(v1::DescribeClusterRequest {}).await?,
-            &nodes,
-        )?;
+        check_removal(&admin.describe_cluster(v1::DescribeClusterRequest {}).await?, &nodes)?;
     }
     let mut removals = Vec::new();
     for node_id in nodes.iter().copied() {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kontiki_client::{Admin, latest as v1};
+use kontiki_client::{Admin, v1};
 use tokio::time::Instant;
 
 use crate::commands::CommandError;
@@ -29,7 +29,6 @@ pub(super) async fn until(
     is_quiet: bool,
     check: impl Fn(&v1::DescribeClusterResponse) -> PollStatus,
 ) -> Result<v1::DescribeClusterResponse, CommandError> {
-    let admin = admin.latest();
     let deadline = Instant::now() + Duration::from_millis(wait_ms);
     let mut last_reason = String::new();
     loop {

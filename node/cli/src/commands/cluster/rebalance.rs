@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 
 use clap::Args;
-use kontiki_client::{Admin, latest as v1};
+use kontiki_client::{Admin, v1};
 use serde_json::{Value, json};
 
 use super::poll::{self, PollStatus};

@@ -234,9 +234,10 @@ async fn list_offsets(
             topic: topic.clone(),
             partition: *partition,
             at: Some(at),
+            ..Default::default()
         };
         let queries = chunk.iter().map(query).collect();
-        let request = v1::ListOffsetsRequest { queries, routing: 0 };
+        let request = v1::ListOffsetsRequest { queries, routing: 0, ..Default::default() };
         let results = client.list_offsets(request).await?.results;
         for (key, result) in chunk.iter().zip(results) {
             if let Some(error) = result.error {

@@ -1,6 +1,6 @@
 //! Formats partition moves as text and JSON.
 
-use kontiki_client::latest::{PartitionMove, PartitionMoveState as State};
+use kontiki_client::v1::{PartitionMove, PartitionMoveState as State};
 use serde_json::{Value, json};
 
 use crate::commands::{CommandError, output};

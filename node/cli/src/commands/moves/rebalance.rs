@@ -1,7 +1,7 @@
 //! `kontiki cluster rebalance --partitions`: plans and waits until the shards are balanced.
 
-use kontiki_client::latest::{PartitionMove, PartitionMoveState as State};
-use kontiki_client::{Admin, latest as v1};
+use kontiki_client::v1::{PartitionMove, PartitionMoveState as State};
+use kontiki_client::{Admin, v1};
 use serde_json::json;
 
 use super::wait::Waiter;
@@ -22,16 +22,15 @@ pub(in crate::commands) async fn run(
     let waiter = Waiter::new(admin, wait_ms, json);
     let (mut all, mut failed_plans) = (Vec::new(), 0);
     let (plan, failure) = loop {
-        let mut request = v1::RebalancePartitionsRequest::default();
-        request.dry_run = dry_run;
-        let plan = admin.latest().rebalance_partitions(request).await?;
+        let request = v1::RebalancePartitionsRequest { dry_run };
+        let plan = admin.rebalance_partitions(request).await?;
         if !json {
             print_plan(&plan, dry_run)?;
         }
         // The plan relies on the moves that were already running, for example those of an
         // interrupted command.
         let request = v1::ListPartitionMovesRequest::default();
-        let mut earlier = admin.latest().list_partition_moves(request).await?.moves;
+        let mut earlier = admin.list_partition_moves(request).await?.moves;
         earlier.retain(|it| !plan.moves.iter().any(|planned| is_same_partition(it, planned)));
         if dry_run || detach {
             all.extend(plan.moves.iter().cloned());

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use kontiki_client::latest::{PartitionMove, PartitionMoveState as State};
 use kontiki_client::v1::ErrorKind;
-use kontiki_client::{Admin, Error, latest as v1};
+use kontiki_client::v1::{PartitionMove, PartitionMoveState as State};
+use kontiki_client::{Admin, Error, v1};
 use tokio::time::Instant;
 
 use super::print;
@@ -98,9 +98,8 @@ impl<'a> Waiter<'a> {
     }
 
     async fn list(&self, topic: &str) -> Result<BTreeMap<(String, u32), PartitionMove>, Error> {
-        let mut request = v1::ListPartitionMovesRequest::default();
-        request.topic = topic.to_owned();
-        let moves = self.admin.latest().list_partition_moves(request).await?.moves;
+        let request = v1::ListPartitionMovesRequest { topic: topic.to_owned() };
+        let moves = self.admin.list_partition_moves(request).await?.moves;
         Ok(moves.into_iter().map(|it| ((it.topic.clone(), it.partition), it)).collect())
     }
 }

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::io::{self, IsTerminal as _};
 
 use kontiki_broker::topics::queue_settings;
-use kontiki_client::{Client, latest as v1};
+use kontiki_client::{Client, v1};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::queue::QueueSettings;
 use kontiki_state::settings::Settings;
@@ -22,7 +22,7 @@ pub(super) async fn run(
     json: bool,
 ) -> Result<(), CommandError> {
     let request = v1::DescribeQueueRequest { queue };
-    let response = client.admin().latest().describe_queue(request).await?;
+    let response = client.admin().describe_queue(request).await?;
     let figures = client.describe_processing(&response.queue).await?;
     let statistics = statistics(&response);
     let breaker = breaker_name(response.breaker());

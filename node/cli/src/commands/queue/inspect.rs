@@ -107,7 +107,9 @@ pub(super) async fn peek(client: &Client, args: PeekArgs, json: bool) -> Result<
     let PeekArgs { queue, max, from, filter, filter_kind, conversion } = args;
     let admin = conversion.apply(client).admin();
     let Some(filter) = filter else {
-        let page = admin.peek(v1::PeekRequest { queue, from, max_messages: max }).await?;
+        let page = admin
+            .peek(v1::PeekRequest { queue, from, max_messages: max, ..Default::default() })
+            .await?;
         return if json { output::json(&peeked_json(&page)) } else { print_peeked(&page) };
     };
     let mut request = v1::ScanQueueRequest::default();

@@ -1,6 +1,6 @@
 //! `kontiki queue list`: prints queues and their message counts.
 
-use kontiki_client::{Admin, latest as v1};
+use kontiki_client::{Admin, v1};
 use serde_json::json;
 use v1::list_queues_response::{Counts, Queue};
 
@@ -17,7 +17,7 @@ pub(super) async fn run(admin: &Admin, prefix: String, json: bool) -> Result<(),
     loop {
         let prefix = prefix.clone();
         let request = v1::ListQueuesRequest { prefix, after, limit: PAGE_SIZE, counts: true };
-        let page = admin.latest().list_queues(request).await?;
+        let page = admin.list_queues(request).await?;
         queues.extend(page.queues);
         match queues.last() {
             Some(last) if page.more => after = last.queue.clone(),

@@ -1,7 +1,7 @@
 //! Prints received and peeked messages: as text with readable times, or as JSON.
 
-use kontiki_client::latest::peek_response::Standing;
 use kontiki_client::v1;
+use kontiki_client::v1::peek_response::Standing;
 use kontiki_text::escape;
 use serde_json::{Map, Value, json};
 

@@ -92,8 +92,7 @@ pub(super) async fn mode(admin: &Admin, args: ModeArgs, json: bool) -> Result<()
 }
 
 pub(super) async fn get(admin: &Admin, subject: &str) -> Result<v1::SchemaConfig, CommandError> {
-    let mut request = v1::GetSchemaConfigRequest::default();
-    request.subject = subject.to_owned();
+    let request = v1::GetSchemaConfigRequest { subject: subject.to_owned() };
     Ok(admin.get_schema_config(request).await?)
 }
 

@@ -70,8 +70,7 @@ impl Converter {
     }
 
     pub(super) async fn set(self, admin: &Admin) -> Result<(), CommandError> {
-        let mut request = v1::SetConverterRequest::default();
-        request.subject = self.subject;
+        let mut request = v1::SetConverterRequest { subject: self.subject, ..Default::default() };
         let wire = request.converter.insert(v1::Converter::default());
         (wire.from_version, wire.to_version, wire.patch) = (self.from, self.to, self.patch);
         admin.set_converter(request).await?;

@@ -75,10 +75,11 @@ pub(super) async fn get(admin: &Admin, args: GetArgs, json: bool) -> Result<(), 
         let versions: Value = found.versions.iter().map(version_json).collect();
         (found.schema, json!({ "id": id, "versions": versions }))
     } else {
-        let mut request = v1::GetSchemaVersionRequest::default();
-        request.subject = args.subject.unwrap_or_default();
-        request.version = args.number.or(args.version).unwrap_or(0);
-        request.deleted = args.deleted;
+        let request = v1::GetSchemaVersionRequest {
+            subject: args.subject.unwrap_or_default(),
+            version: args.number.or(args.version).unwrap_or(0),
+            deleted: args.deleted,
+        };
         let found = admin.get_schema_version(request).await?;
         let mut document = version_json(&found.version.unwrap_or_default());
         document["referenced_by"] = Value::from(found.referenced_by);
@@ -164,8 +165,7 @@ pub(super) async fn describe(
 }
 
 async fn by_id(admin: &Admin, id: u32) -> Result<v1::GetSchemaResponse, CommandError> {
-    let mut request = v1::GetSchemaRequest::default();
-    request.id = id;
+    let request = v1::GetSchemaRequest { id };
     Ok(admin.get_schema(request).await?)
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::bail;
 use futures_util::future::select_all;
-use kontiki_client::{LatestAdmin, latest as v1};
+use kontiki_client::{Admin, v1};
 use kontiki_gateway::tls::Tls;
 use rustix::process::Signal;
 use tokio::sync::watch;
@@ -28,7 +28,7 @@ const HEALTH_INTERVAL: Duration = Duration::from_millis(100);
 pub struct Cluster<'a> {
     pub nodes: &'a [Node],
     pub tls: Option<&'a Tls>,
-    pub admin: &'a LatestAdmin,
+    pub admin: &'a Admin,
     /// The login of `admin`, which also reads the metrics.
     pub security: &'a kontiki_client::Security,
     pub watchdog: &'a Watchdog,
@@ -125,7 +125,7 @@ impl Cluster<'_> {
     }
 }
 
-async fn become_healthy(nodes: &[Node], tls: Option<&Tls>, admin: &LatestAdmin) {
+async fn become_healthy(nodes: &[Node], tls: Option<&Tls>, admin: &Admin) {
     ready::all(nodes, tls, None).await;
     let mut last_report = Instant::now();
     loop {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kontiki_client::v1::ErrorKind;
-use kontiki_client::{Error, LatestAdmin, latest as v1};
+use kontiki_client::{Admin, Error, v1};
 
 /// Pause between two samples of the queues.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
@@ -21,7 +21,7 @@ pub struct QueueCounts(BTreeMap<u64, (Counts, Counts)>);
 
 impl QueueCounts {
     /// Takes the first sample, so that the counts of earlier runs are excluded.
-    pub async fn begin(admin: &LatestAdmin) -> Result<Self, Error> {
+    pub async fn begin(admin: &Admin) -> Result<Self, Error> {
         let mut queues = Self::default();
         Box::pin(queues.sample(admin)).await?;
         queues.0.values_mut().for_each(|(first, latest)| *first = *latest);
@@ -29,14 +29,14 @@ impl QueueCounts {
     }
 
     /// Never returns. Errors are expected during faults.
-    pub async fn keep_sampling(&mut self, admin: &LatestAdmin) {
+    pub async fn keep_sampling(&mut self, admin: &Admin) {
         loop {
             tokio::time::sleep(SAMPLE_INTERVAL).await;
             let _ = Box::pin(self.sample(admin)).await;
         }
     }
 
-    async fn sample(&mut self, admin: &LatestAdmin) -> Result<(), Error> {
+    async fn sample(&mut self, admin: &Admin) -> Result<(), Error> {
         let mut request = v1::ListQueuesRequest::default();
         loop {
             let page = Box::pin(admin.list_queues(request.clone())).await?;
@@ -56,7 +56,7 @@ impl QueueCounts {
     }
 
     /// Formats the counts and the findings. `nodes` has the counters of all node processes.
-    pub async fn report(&mut self, admin: &LatestAdmin, nodes: Counters) -> Result<String, Error> {
+    pub async fn report(&mut self, admin: &Admin, nodes: Counters) -> Result<String, Error> {
         Box::pin(self.sample(admin)).await?;
         let found = Box::pin(admin.diagnose(v1::DiagnoseRequest::default())).await?;
         let sum = |index: usize| -> u64 {

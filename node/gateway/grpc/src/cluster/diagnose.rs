@@ -2,7 +2,7 @@
 
 use kontiki_broker::Error;
 use kontiki_broker::diagnosis::{ClientInfo, Finding, OBJECTS, Query};
-use kontiki_proto::latest as v1;
+use kontiki_proto::v1;
 
 use super::{problem_to_wire, severity_to_wire};
 use crate::{Service, size};
@@ -26,8 +26,10 @@ pub(super) async fn diagnose(
     let found = service.session.diagnose(&query).await?;
     let total = found.findings.len() + found.omitted.values().sum::<usize>();
     let findings = found.findings.into_iter().map(finding_to_wire).collect();
-    let mut response = v1::DiagnoseResponse::default();
-    response.findings = size::page(findings, service.options.answer_bytes_max).0;
+    let mut response = v1::DiagnoseResponse {
+        findings: size::page(findings, service.options.answer_bytes_max).0,
+        ..Default::default()
+    };
     response.omitted = (total - response.findings.len()) as u64;
     response.complete = found.is_complete;
     if kind.is_none()
@@ -55,23 +57,23 @@ pub(super) async fn diagnose(
 }
 
 fn finding_to_wire(Finding { name, symptom, clients }: Finding) -> v1::Finding {
-    let mut wire = v1::Finding::default();
-    wire.kind = symptom.kind.name().into();
-    wire.severity = severity_to_wire(symptom.severity()).into();
-    wire.object = symptom.kind.object().name().into();
-    wire.name = name;
-    wire.count = symptom.count;
-    wire.text = symptom.text();
-    wire.advice = symptom.kind.advice().into();
-    wire.clients = clients.into_iter().map(client_to_wire).collect();
-    wire
+    v1::Finding {
+        kind: symptom.kind.name().into(),
+        severity: severity_to_wire(symptom.severity()).into(),
+        object: symptom.kind.object().name().into(),
+        name,
+        count: symptom.count,
+        text: symptom.text(),
+        advice: symptom.kind.advice().into(),
+        clients: clients.into_iter().map(client_to_wire).collect(),
+    }
 }
 
 fn client_to_wire(client: ClientInfo) -> v1::FindingClient {
-    let mut wire = v1::FindingClient::default();
-    wire.name = client.name;
-    wire.address = client.address;
-    wire.protocol = client.protocol;
-    wire.leased = client.leased;
-    wire
+    v1::FindingClient {
+        name: client.name,
+        address: client.address,
+        protocol: client.protocol,
+        leased: client.leased,
+    }
 }

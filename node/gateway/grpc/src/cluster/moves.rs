@@ -2,7 +2,7 @@
 
 use kontiki_broker::Error;
 use kontiki_broker::topics::moves::{MoveReport, MoveRequest, MoveState};
-use kontiki_proto::latest as v1;
+use kontiki_proto::v1;
 use kontiki_storage::id::ShardId;
 
 use crate::Service;
@@ -14,9 +14,9 @@ pub(super) async fn move_partition(
     let v1::MovePartitionRequest { topic, partition, shard, dry_run, .. } = request;
     let shard = (shard != 0).then_some(ShardId(shard));
     let request = MoveRequest { topic, partition, shard, dry_run };
-    let mut response = v1::MovePartitionResponse::default();
-    response.partition_move = service.session.move_partition(request).await?.map(to_wire);
-    Ok(response)
+    Ok(v1::MovePartitionResponse {
+        partition_move: service.session.move_partition(request).await?.map(to_wire),
+    })
 }
 
 pub(super) async fn list_partition_moves(
@@ -24,9 +24,7 @@ pub(super) async fn list_partition_moves(
     request: v1::ListPartitionMovesRequest,
 ) -> Result<v1::ListPartitionMovesResponse, Error> {
     let moves = service.session.list_partition_moves(named(&request.topic)).await?;
-    let mut response = v1::ListPartitionMovesResponse::default();
-    response.moves = moves.into_iter().map(to_wire).collect();
-    Ok(response)
+    Ok(v1::ListPartitionMovesResponse { moves: moves.into_iter().map(to_wire).collect() })
 }
 
 pub(super) async fn cancel_partition_moves(
@@ -35,9 +33,7 @@ pub(super) async fn cancel_partition_moves(
 ) -> Result<v1::CancelPartitionMovesResponse, Error> {
     let v1::CancelPartitionMovesRequest { topic, partition, dry_run, .. } = request;
     let moves = service.session.cancel_partition_moves(named(&topic), partition, dry_run).await?;
-    let mut response = v1::CancelPartitionMovesResponse::default();
-    response.moves = moves.into_iter().map(to_wire).collect();
-    Ok(response)
+    Ok(v1::CancelPartitionMovesResponse { moves: moves.into_iter().map(to_wire).collect() })
 }
 
 pub(super) async fn rebalance_partitions(
@@ -45,12 +41,12 @@ pub(super) async fn rebalance_partitions(
     request: v1::RebalancePartitionsRequest,
 ) -> Result<v1::RebalancePartitionsResponse, Error> {
     let result = service.session.rebalance_partitions(request.dry_run).await?;
-    let mut response = v1::RebalancePartitionsResponse::default();
-    response.moves = result.moves.into_iter().map(to_wire).collect();
-    response.deferred_moves = u32::try_from(result.deferred).unwrap_or(u32::MAX);
-    response.unavailable_shards = result.unavailable_shards.iter().map(|shard| shard.0).collect();
-    response.full_shards = result.full_shards.iter().map(|shard| shard.0).collect();
-    Ok(response)
+    Ok(v1::RebalancePartitionsResponse {
+        moves: result.moves.into_iter().map(to_wire).collect(),
+        deferred_moves: u32::try_from(result.deferred).unwrap_or(u32::MAX),
+        unavailable_shards: result.unavailable_shards.iter().map(|shard| shard.0).collect(),
+        full_shards: result.full_shards.iter().map(|shard| shard.0).collect(),
+    })
 }
 
 fn named(topic: &str) -> Option<&str> {
@@ -58,8 +54,10 @@ fn named(topic: &str) -> Option<&str> {
 }
 
 fn to_wire(report: MoveReport) -> v1::PartitionMove {
-    let mut wire = v1::PartitionMove::default();
-    wire.canceled_by_operator = report.is_canceled_by_operator();
+    let mut wire = v1::PartitionMove {
+        canceled_by_operator: report.is_canceled_by_operator(),
+        ..Default::default()
+    };
     let (state, cancel_reason) = match report.state {
         MoveState::Planned => (v1::PartitionMoveState::Planned, String::new()),
         MoveState::Running => (v1::PartitionMoveState::Running, String::new()),

@@ -7,7 +7,7 @@ use kontiki_broker::schemas::formats::frame::{KEY_HEADER, VALUE_HEADER, VERSION_
 use kontiki_broker::schemas::reading::{ReadFailure, StoredValue, ValueReader};
 use kontiki_broker::{Error, Session};
 use kontiki_proto::conversion::ERROR_HEADER;
-use kontiki_proto::latest as v1;
+use kontiki_proto::v1;
 
 use super::barriers::Barriers;
 use crate::size;

@@ -2,7 +2,7 @@
 
 use kontiki_broker::Error;
 use kontiki_broker::queues::offset_of;
-use kontiki_proto::latest as v1;
+use kontiki_proto::v1;
 
 use super::items::ItemConverter;
 
@@ -110,9 +110,8 @@ impl Page for v1::GetRecordsResponse {
 /// Its page token cannot be moved back, so the caller lists fewer records again if there is a rest.
 impl Page for v1::ListRecordsResponse {
     async fn convert(&mut self, converter: &mut ItemConverter) -> Result<Option<Self>, Error> {
-        let mut rest = Self::default();
-        rest.records = converter.fit(&mut self.records, 1).await?;
-        Ok((!rest.records.is_empty()).then_some(rest))
+        let records = converter.fit(&mut self.records, 1).await?;
+        Ok((!records.is_empty()).then(|| Self { records, ..Self::default() }))
     }
 }
 
@@ -126,12 +125,11 @@ impl Page for v1::ReadEventsResponse {
 
 impl Page for v1::SubscribeEventsResponse {
     async fn convert(&mut self, converter: &mut ItemConverter) -> Result<Option<Self>, Error> {
-        let mut rest = Self::default();
-        rest.events = converter.fit(&mut self.events, 1).await?;
-        let Some(next) = cursor(&rest.events, converter) else { return Ok(None) };
-        rest.next = std::mem::replace(&mut self.next, next);
-        rest.caught_up = std::mem::take(&mut self.caught_up);
-        Ok(Some(rest))
+        let events = converter.fit(&mut self.events, 1).await?;
+        let Some(next) = cursor(&events, converter) else { return Ok(None) };
+        let next = std::mem::replace(&mut self.next, next);
+        let caught_up = std::mem::take(&mut self.caught_up);
+        Ok(Some(Self { events, next, caught_up, ..Self::default() }))
     }
 }
 

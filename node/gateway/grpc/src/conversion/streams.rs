@@ -2,7 +2,7 @@
 
 use futures_util::stream::{self, BoxStream, Chain, Iter, Stream, StreamExt as _};
 use kontiki_broker::Error;
-use kontiki_proto::latest as v1;
+use kontiki_proto::v1;
 use tokio::sync::{mpsc, oneshot};
 use tonic::{Status, Streaming};
 

@@ -13,7 +13,7 @@ use kontiki_broker::schemas::{
 use kontiki_broker::testing::{self, Disk, TestNode};
 use kontiki_broker::{BrokerConfig, Listener, Protocol};
 use kontiki_proto::conversion::ERROR_HEADER;
-use kontiki_proto::latest as v1;
+use kontiki_proto::v1;
 use prost::Message as _;
 use tokio_stream::StreamExt as _;
 use tonic::{Code, Request};
@@ -218,17 +218,20 @@ async fn events_that_outgrow_a_response_keep_their_cursors() {
         (event.stream, event.r#type, event.data) = (stream.into(), "T".into(), "{}".into());
         event
     };
-    let mut append = v1::AppendRequest::default();
-    append.events = ["other", "a", "a", "a"].map(event).to_vec();
+    let mut append = v1::AppendRequest {
+        events: ["other", "a", "a", "a"].map(event).to_vec(),
+        ..Default::default()
+    };
     for (number, event) in append.events.iter_mut().enumerate() {
         event.id = number.to_string();
     }
     service.append(Request::new(append)).await.unwrap();
-    let mut selection = v1::EventSelection::default();
-    selection.source = Some(v1::event_selection::Source::Stream("a".to_owned()));
+    let selection = v1::EventSelection {
+        source: Some(v1::event_selection::Source::Stream("a".to_owned())),
+        ..Default::default()
+    };
 
-    let mut read = v1::ReadEventsRequest::default();
-    read.selection = Some(selection.clone());
+    let read = v1::ReadEventsRequest { selection: Some(selection.clone()), ..Default::default() };
     let page = service.read(to("3.0", read)).await.unwrap().into_inner();
     assert_eq!((page.events.len(), page.next), (2, Some(2)));
 
@@ -448,8 +451,7 @@ async fn the_field_takes_precedence_over_the_metadata() {
     let status = service.peek(to("2.0", peek_as("s", ""))).await.unwrap_err();
     assert!(status.message().starts_with("conversion.version is absent"), "{status}");
 
-    let mut decode = v1::Conversion::default();
-    decode.decode_json = true;
+    let decode = v1::Conversion { decode_json: true, ..Default::default() };
     assert!(matches!(parse_field(&decode), Ok((None, Decoding::Json))));
 }
 

@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use kontiki_broker::events::request::{Append, AppendOutcome};
 use kontiki_broker::events::{DEFAULT_STORE, conflict_error};
 use kontiki_broker::{Code, Error, Kind};
-use kontiki_proto::latest as v1;
+use kontiki_proto::v1;
 
 use super::wire::{append_from_wire, appended_to_wire, conflict_to_wire, without_conflict};
 use crate::call::Call;

@@ -8,7 +8,7 @@ use kontiki_broker::events::request::{
 };
 use kontiki_broker::events::tombstoned_error;
 use kontiki_broker::{Error, Kind};
-use kontiki_proto::latest as v1;
+use kontiki_proto::v1;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;

@@ -2,7 +2,7 @@
 
 use kontiki_broker::Error;
 use kontiki_broker::events::request::LimitChanges;
-use kontiki_proto::latest as v1;
+use kontiki_proto::v1;
 
 use super::wire::{condition_from_wire, description_to_wire, without_conflict};
 use crate::Service;
@@ -12,9 +12,7 @@ pub(super) async fn describe_stream(
     request: v1::DescribeStreamRequest,
 ) -> Result<v1::DescribeStreamResponse, Error> {
     let row = service.session.describe_stream(&request.store, &request.stream).await?;
-    let mut response = v1::DescribeStreamResponse::default();
-    response.stream = Some(description_to_wire(row));
-    Ok(response)
+    Ok(v1::DescribeStreamResponse { stream: Some(description_to_wire(row)) })
 }
 
 pub(super) async fn alter_stream(
@@ -35,7 +33,5 @@ pub(super) async fn delete_stream(
     let absent = || Error::invalid("condition", "absent", "the stream to delete");
     let (stream, expected) = condition_from_wire(condition.ok_or_else(absent)?)?;
     let outcome = service.session.delete_stream(&store, &stream, expected, tombstone).await?;
-    let mut response = v1::DeleteStreamResponse::default();
-    response.position = without_conflict(outcome)?.position;
-    Ok(response)
+    Ok(v1::DeleteStreamResponse { position: without_conflict(outcome)?.position })
 }

@@ -60,10 +60,11 @@ fn condition(stream: &str, expected: Option<Expected>) -> v1::StreamCondition {
 
 /// Returns an append of one event to the default store.
 fn one(stream: &str, id: &str, expected: Option<Expected>) -> v1::AppendRequest {
-    let mut request = v1::AppendRequest::default();
-    request.events = vec![event(stream, id)];
-    request.conditions = vec![condition(stream, expected)];
-    request
+    v1::AppendRequest {
+        events: vec![event(stream, id)],
+        conditions: vec![condition(stream, expected)],
+        ..Default::default()
+    }
 }
 
 /// Returns an append of one event to the stream `s`, after `change`.
@@ -81,9 +82,10 @@ fn tagged(tag: &str) -> v1::TagQuery {
 }
 
 fn selection(stream: Option<&str>) -> v1::EventSelection {
-    let mut selection = v1::EventSelection::default();
-    selection.source = stream.map(|stream| Source::Stream(stream.to_owned()));
-    selection
+    v1::EventSelection {
+        source: stream.map(|stream| Source::Stream(stream.to_owned())),
+        ..Default::default()
+    }
 }
 
 async fn append(
@@ -97,8 +99,7 @@ async fn batch(
     service: &Service,
     appends: Vec<v1::AppendRequest>,
 ) -> Result<Vec<v1::AppendResult>, v1::Error> {
-    let mut request = v1::AppendBatchRequest::default();
-    request.appends = appends;
+    let request = v1::AppendBatchRequest { appends };
     Ok(outcome(service.append_batch(Request::new(request)).await)?.results)
 }
 
@@ -227,8 +228,7 @@ async fn bad_appends_are_refused_with_their_reason_and_store_nothing() {
 #[tokio::test(start_paused = true)]
 async fn a_batch_keeps_the_order_within_each_store_and_has_a_result_for_each_append() {
     let service = start().await;
-    let mut create = v1::CreateStoreRequest::default();
-    create.store = "other".to_owned();
+    let create = v1::CreateStoreRequest { store: "other".to_owned() };
     for _ in 0..2 {
         service.create_store(Request::new(create.clone())).await.unwrap();
     }
@@ -296,8 +296,7 @@ async fn streams_are_limited_deleted_and_tombstoned() {
     (alter.stream, alter.count_max) = ("s".to_owned(), Some(3));
     (alter.age_ms_max, alter.truncate_before) = (Some(60_000), Some(2));
     service.alter_stream(Request::new(alter)).await.unwrap();
-    let mut describe = v1::DescribeStreamRequest::default();
-    describe.stream = "s".to_owned();
+    let describe = v1::DescribeStreamRequest { stream: "s".to_owned(), ..Default::default() };
     let it =
         outcome(service.describe_stream(Request::new(describe)).await).unwrap().stream.unwrap();
     let numbers = [it.count, it.position, it.count_max, it.age_ms_max, it.truncate_before];
@@ -332,9 +331,12 @@ async fn a_resumed_subscription_gets_hidden_events_or_is_told_that_they_are_remo
     let service = start().await;
     let first = next(&mut subscribe(&service, selection(Some("s")), None).await).await.unwrap();
     let resume = async || {
-        let mut request = v1::SubscribeEventsRequest::default();
-        request.selection = Some(selection(Some("s")));
-        (request.start, request.live_from) = (Some(first.next), first.live_from);
+        let request = v1::SubscribeEventsRequest {
+            selection: Some(selection(Some("s"))),
+            start: Some(first.next),
+            live_from: first.live_from,
+            ..Default::default()
+        };
         let mut subscription = outcome(service.subscribe(Request::new(request)).await).unwrap();
         let response = next(&mut subscription).await.unwrap();
         assert_eq!(end(subscription).await.code, Code::STREAM_TOMBSTONED.0);

@@ -8,7 +8,7 @@ use kontiki_broker::events::request::{
     Append, AppendOutcome, Appended, Conflict, EventFilter, Expected, IdCheck, Removed, Source,
     StreamRow, StreamStatus, TagItem, TagQuery, TextMatch,
 };
-use kontiki_proto::latest as v1;
+use kontiki_proto::v1;
 use v1::event_selection::Source as WireSource;
 use v1::stream_condition::Expected as WireExpected;
 
@@ -48,7 +48,7 @@ pub(super) fn condition_from_wire(wire: v1::StreamCondition) -> Result<(String, 
         Some(WireExpected::Revision(revision)) => Expected::Revision(revision),
         Some(WireExpected::Count(count)) => Expected::Count(count),
         Some(WireExpected::NoStream(false)) => return Err(not_true("no_stream")),
-        Some(_) => return Err(not_true("exists")),
+        Some(WireExpected::Exists(false)) => return Err(not_true("exists")),
     };
     Ok((wire.stream, expected))
 }
@@ -66,7 +66,7 @@ pub(super) fn selection_from_wire(
     let source = match source {
         Some(WireSource::Stream(stream)) => Source::Stream(stream),
         Some(WireSource::Tags(query)) => Source::Tags(tag_query_from_wire(query)),
-        _ => Source::All,
+        None => Source::All,
     };
     (store, source, filter.map(filter_from_wire).unwrap_or_default())
 }
@@ -150,16 +150,16 @@ pub(super) fn conflict_to_wire(conflict: Conflict) -> v1::AppendConflict {
 }
 
 fn condition_to_wire(stream: String, expected: Expected) -> v1::StreamCondition {
-    let mut wire = v1::StreamCondition::default();
-    wire.stream = stream;
-    wire.expected = match expected {
-        Expected::Any => None,
-        Expected::NoStream => Some(WireExpected::NoStream(true)),
-        Expected::Exists => Some(WireExpected::Exists(true)),
-        Expected::Revision(revision) => Some(WireExpected::Revision(revision)),
-        Expected::Count(count) => Some(WireExpected::Count(count)),
-    };
-    wire
+    v1::StreamCondition {
+        stream,
+        expected: match expected {
+            Expected::Any => None,
+            Expected::NoStream => Some(WireExpected::NoStream(true)),
+            Expected::Exists => Some(WireExpected::Exists(true)),
+            Expected::Revision(revision) => Some(WireExpected::Revision(revision)),
+            Expected::Count(count) => Some(WireExpected::Count(count)),
+        },
+    }
 }
 
 pub(super) fn description_to_wire(row: StreamRow) -> v1::StreamDescription {

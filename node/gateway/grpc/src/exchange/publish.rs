@@ -5,7 +5,7 @@ use std::time::Duration;
 use kontiki_broker::Error;
 use kontiki_broker::exchanges::{Publication, Publish, PublishOutcome};
 use kontiki_broker::options::bounds;
-use kontiki_proto::latest as v1;
+use kontiki_proto::v1;
 
 use crate::call::Call;
 use crate::deadline::Deadline;

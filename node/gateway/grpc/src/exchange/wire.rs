@@ -5,7 +5,7 @@ use kontiki_broker::exchanges::{
     Argument, BindingSpec, BindingTarget, CreateExchange, Exchange, ExchangeKind, Labels,
     PatternSyntax,
 };
-use kontiki_proto::latest as v1;
+use kontiki_proto::v1;
 use v1::binding::{Destination, PatternSyntax as WireSyntax};
 
 use crate::{fields, filters};

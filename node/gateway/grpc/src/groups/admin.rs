@@ -6,7 +6,7 @@ use kontiki_broker::groups::coordinator::{
 };
 use kontiki_broker::groups::offsets::Lag;
 use kontiki_broker::{Error, Routing};
-use kontiki_proto::latest as v1;
+use kontiki_proto::v1;
 use v1::join_group_response::Failure;
 
 use super::wire;

@@ -5,7 +5,7 @@ use futures_util::{Stream, StreamExt as _};
 use kontiki_broker::groups::membership::{Membership, MembershipEvent};
 use kontiki_broker::groups::offsets::Offset;
 use kontiki_broker::{Code, Error, Routing};
-use kontiki_proto::latest as v1;
+use kontiki_proto::v1;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};

@@ -4,7 +4,7 @@ use kontiki_broker::Error;
 use kontiki_broker::groups::coordinator::{MemberInfo, Pattern, PatternSyntax, Subscription};
 use kontiki_broker::groups::membership::{Assignment, Join};
 use kontiki_broker::groups::offsets::{Offset, Position};
-use kontiki_proto::latest as v1;
+use kontiki_proto::v1;
 use v1::join_group_request::Member;
 use v1::join_group_response as join_response;
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt::Arguments;
 
 use kontiki_broker::Error;
-use kontiki_proto::latest as v1;
-use kontiki_proto::latest::partition_records::Data;
+use kontiki_proto::v1;
+use kontiki_proto::v1::partition_records::Data;
 use kontiki_records::partition_for_key;
 
 use crate::{Service, fields};

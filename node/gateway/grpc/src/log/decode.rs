@@ -7,7 +7,7 @@ use bytes::Bytes;
 use kontiki_broker::fetch::{ByteAllowance, FetchedRecords};
 use kontiki_broker::options::bounds;
 use kontiki_broker::{Code, Error, Kind};
-use kontiki_proto::latest as v1;
+use kontiki_proto::v1;
 use kontiki_records::{Batch, Decompressor, Limits, RecordRef};
 
 use crate::size;

@@ -2,8 +2,8 @@
 
 use kontiki_broker::Error;
 use kontiki_broker::records::DeleteTarget;
-use kontiki_proto::latest as v1;
-use kontiki_proto::latest::{delete_records_request, delete_records_response};
+use kontiki_proto::v1;
+use kontiki_proto::v1::{delete_records_request, delete_records_response};
 
 use crate::{Service, fields};
 

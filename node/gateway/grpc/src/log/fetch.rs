@@ -7,7 +7,7 @@ use kontiki_broker::fetch::{
     ByteAllowance, ByteBudget, FetchPartition, FetchedPartition, FetchedRecords, Isolation, Request,
 };
 use kontiki_broker::options::bounds;
-use kontiki_proto::latest as v1;
+use kontiki_proto::v1;
 
 use super::decode::{DecodedRecords, Decoder};
 use crate::call::Call;

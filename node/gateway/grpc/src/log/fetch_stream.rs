@@ -12,8 +12,8 @@ use kontiki_broker::Error;
 use kontiki_broker::fetch::{
     FetchPartition, FetchedPartition, Isolation, ReaderControl, ReaderOutput,
 };
-use kontiki_proto::latest as v1;
-use kontiki_proto::latest::fetch_stream_request::Request;
+use kontiki_proto::v1;
+use kontiki_proto::v1::fetch_stream_request::Request;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};

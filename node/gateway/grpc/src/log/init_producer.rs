@@ -1,7 +1,7 @@
 //! `InitProducer`: ids and epochs for idempotent producers.
 
 use kontiki_broker::Error;
-use kontiki_proto::latest as v1;
+use kontiki_proto::v1;
 
 use crate::{Service, fields};
 

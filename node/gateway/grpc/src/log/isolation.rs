@@ -3,7 +3,7 @@
 use kontiki_broker::Error;
 use kontiki_broker::fetch::Isolation;
 use kontiki_proto::isolation::{KEY, READ_COMMITTED, READ_UNCOMMITTED};
-use kontiki_proto::latest::IsolationLevel;
+use kontiki_proto::v1::IsolationLevel;
 use tonic::metadata::MetadataMap;
 
 use crate::fields;
@@ -19,7 +19,6 @@ pub(super) fn from_field(field: i32) -> Result<Option<Isolation>, Error> {
         IsolationLevel::Unspecified => None,
         IsolationLevel::ReadUncommitted => Some(Isolation::Uncommitted),
         IsolationLevel::ReadCommitted => Some(Isolation::Filtered),
-        _ => return Err(Error::invalid("isolation", field, "a supported isolation level")),
     })
 }
 

@@ -4,9 +4,9 @@
 use kontiki_broker::Error;
 use kontiki_broker::fetch::Isolation;
 use kontiki_broker::offsets::{FoundOffset, OffsetSpec, Query};
-use kontiki_proto::latest as v1;
-use kontiki_proto::latest::list_offsets_request::{self, query};
-use kontiki_proto::latest::list_offsets_response;
+use kontiki_proto::v1;
+use kontiki_proto::v1::list_offsets_request::{self, query};
+use kontiki_proto::v1::list_offsets_response;
 
 use crate::call::Call;
 use crate::{Service, fields};

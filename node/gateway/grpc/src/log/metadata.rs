@@ -3,7 +3,7 @@
 use kontiki_broker::Error;
 use kontiki_broker::metadata::{Metadata, PartitionInfo, TopicInfo, TopicSelector};
 use kontiki_broker::options::bounds;
-use kontiki_proto::latest as v1;
+use kontiki_proto::v1;
 
 use crate::{Service, size};
 

@@ -9,8 +9,8 @@ use kontiki_broker::options::bounds;
 use kontiki_broker::produce::{
     Acks, Data, Durability, PartitionRecords, ProduceAck, Record, RecordSet, Request,
 };
-use kontiki_proto::latest as v1;
-use kontiki_proto::latest::partition_records::Data as WireData;
+use kontiki_proto::v1;
+use kontiki_proto::v1::partition_records::Data as WireData;
 use kontiki_records::{Compression, Header, Producer};
 
 use super::by_key;

@@ -2,7 +2,7 @@
 
 use kontiki_broker::Error;
 use kontiki_broker::events::skip::Skipped;
-use kontiki_proto::latest as v1;
+use kontiki_proto::v1;
 
 use crate::{Service, fields};
 

@@ -1,7 +1,7 @@
 //! Splits the records that a stream fetched from a partition into responses within the size limit.
 
 use bytes::Bytes;
-use kontiki_proto::latest as v1;
+use kontiki_proto::v1;
 
 use crate::size;
 

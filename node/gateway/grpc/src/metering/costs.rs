@@ -288,7 +288,7 @@ impl SizeScanner {
 
 #[cfg(test)]
 mod tests {
-    use kontiki_proto::latest as v1;
+    use kontiki_proto::v1;
 
     use super::*;
 

@@ -11,7 +11,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use http_body::{Body as _, Frame};
 use kontiki_broker::options::MemoryOptions;
-use kontiki_proto::latest as v1;
+use kontiki_proto::v1;
 use tonic::{Code, Status};
 
 use super::*;

@@ -4,8 +4,8 @@ use kontiki_broker::Error;
 use kontiki_broker::subscriptions::{
     Lag, NewSubscription, OpenSubscription, SubscriptionDescription, SubscriptionPage,
 };
-use kontiki_proto::latest as v1;
-use kontiki_proto::latest::list_subscriptions_response as wire;
+use kontiki_proto::v1;
+use kontiki_proto::v1::list_subscriptions_response as wire;
 
 use super::convert;
 use crate::{Service, fields, filters, size};

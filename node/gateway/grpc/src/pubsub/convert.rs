@@ -2,7 +2,7 @@
 
 use kontiki_broker::Error;
 use kontiki_broker::subscriptions::{PartitionPosition, PatternSyntax, Start};
-use kontiki_proto::latest as v1;
+use kontiki_proto::v1;
 use v1::start_at::At;
 
 use crate::fields;

@@ -2,8 +2,8 @@
 
 use kontiki_broker::Error;
 use kontiki_broker::feeds::{CreateFeed, FeedPartition, NewOwner};
-use kontiki_proto::latest as v1;
-use kontiki_proto::latest::feeds_server::Feeds;
+use kontiki_proto::v1;
+use kontiki_proto::v1::feeds_server::Feeds;
 
 use super::admin::subscription_from_wire;
 use crate::call::calls;

@@ -8,7 +8,7 @@ use kontiki_broker::Error;
 use kontiki_broker::subscriptions::{
     POSITIONS_MAX, PartitionPosition, SubscribeParams, SubscriptionOutput, SubscriptionStream,
 };
-use kontiki_proto::latest as v1;
+use kontiki_proto::v1;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;

@@ -3,8 +3,8 @@
 
 use kontiki_broker::queues::{BreakerState, Counts, Create, Description, List, QueueListing};
 use kontiki_broker::{Error, FeatureLevel};
-use kontiki_proto::latest as v1;
-use kontiki_proto::latest::list_queues_response as wire;
+use kontiki_proto::v1;
+use kontiki_proto::v1::list_queues_response as wire;
 
 use crate::{Service, fields, size};
 

@@ -10,7 +10,7 @@ use kontiki_broker::queues::{
     Action, DeliveryState, FailureReason, Message, NewMessage, PeekPage, Receive, Send,
     SendOutcome, Settle, SettlementResult,
 };
-use kontiki_proto::latest as v1;
+use kontiki_proto::v1;
 use kontiki_records::Header;
 
 use crate::deadline::Deadline;

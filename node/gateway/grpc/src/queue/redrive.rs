@@ -7,7 +7,7 @@ use kontiki_broker::queues::{
     Language, Progress, Redrive, RedriveHandle, Status as TaskStatus, Task,
 };
 use kontiki_broker::{Code, Error, Kind};
-use kontiki_proto::latest as v1;
+use kontiki_proto::v1;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;

@@ -4,7 +4,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use kontiki_broker::Error;
 use kontiki_broker::memory::Share;
-use kontiki_proto::latest as v1;
+use kontiki_proto::v1;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};

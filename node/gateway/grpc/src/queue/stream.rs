@@ -11,7 +11,7 @@ use futures_util::stream::{Stream, StreamExt as _};
 use kontiki_broker::queues::{Action, Attachment, FailureReason, Message, Settle};
 use kontiki_broker::{Error, Kind};
 use kontiki_gateway::consumer::{Consumer, ConsumerEvent, QueueOperations, SettleOutcome};
-use kontiki_proto::latest as v1;
+use kontiki_proto::v1;
 use kontiki_storage::id::NodeId;
 use prost::Message as _;
 use tokio::sync::mpsc;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use kontiki_broker::testing::orders::{self, INVALID, VALID};
 use kontiki_broker::testing::{self, Disk, TestNode};
-use kontiki_proto::latest as v1;
-use kontiki_proto::latest::queue_server::Queue as _;
+use kontiki_proto::v1;
+use kontiki_proto::v1::queue_server::Queue as _;
 use tonic::{Code, Request};
 
 use crate::{Options, Service};

@@ -4,7 +4,7 @@ use kontiki_broker::groups::offsets::Position;
 use kontiki_broker::transactions::admin::{KeyInfo, ListTransactions, TransactionInfo};
 use kontiki_broker::transactions::{Decision, State, TransactionId};
 use kontiki_broker::{Error, Routing};
-use kontiki_proto::latest as v1;
+use kontiki_proto::v1;
 use v1::describe_transaction_request::Subject;
 
 use crate::groups::partition_from_wire;
@@ -18,15 +18,13 @@ pub(super) async fn decide(
     let decision = match v1::TransactionDecision::try_from(request.decision) {
         Ok(v1::TransactionDecision::Commit) => Decision::Commit,
         Ok(v1::TransactionDecision::Abort) => Decision::Abort,
-        _ => {
+        Ok(v1::TransactionDecision::Unspecified) | Err(_) => {
             let expected = "TRANSACTION_DECISION_COMMIT (1) or TRANSACTION_DECISION_ABORT (2)";
             return Err(Error::invalid("decision", request.decision, expected));
         }
     };
     let decided = service.session.decide_transaction(id, decision).await?;
-    let mut response = v1::DecideTransactionResponse::default();
-    response.transaction = Some(transaction_to_wire(decided));
-    Ok(response)
+    Ok(v1::DecideTransactionResponse { transaction: Some(transaction_to_wire(decided)) })
 }
 
 pub(super) async fn describe(
@@ -44,7 +42,7 @@ pub(super) async fn describe(
             fields::non_empty("key", &key)?;
             response.key = service.session.describe_key(&key).await?.map(key_to_wire);
         }
-        _ => return Err(Error::invalid("subject", "absent", "transaction_id or key")),
+        None => return Err(Error::invalid("subject", "absent", "transaction_id or key")),
     }
     Ok(response)
 }
@@ -74,9 +72,10 @@ pub(super) async fn fetch_offsets(
     let wanted = Some(partitions.into_iter().map(partition_from_wire).collect());
     let found = service.session.fetch_stable_offsets(&group, wanted, Routing::Forward).await?;
     let position = |(position, is_pending): (Position, bool)| {
-        let mut wire = v1::fetch_stable_offsets_response::Position::default();
-        wire.offset = position.committed.as_ref().map(|committed| committed.offset);
-        wire.pending = is_pending;
+        let wire = v1::fetch_stable_offsets_response::Position {
+            offset: position.committed.as_ref().map(|committed| committed.offset),
+            pending: is_pending,
+        };
         (wire, position.committed.map(|committed| committed.metadata).unwrap_or_default())
     };
     let mut response = v1::FetchStableOffsetsResponse::default();

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use kontiki_broker::Code;
 use kontiki_broker::testing::{self, Disk, TestNode};
-use kontiki_proto::{details, latest as v1};
+use kontiki_proto::{details, v1};
 use tonic::{Request, Response, Status};
 use v1::describe_transaction_request::Subject;
 use v1::queue_server::Queue;
@@ -50,18 +50,17 @@ fn send_one() -> Write {
 }
 
 fn settle(action: Option<v1::settlement::Action>) -> Write {
-    let mut settle = unit_write::Settle::default();
-    settle.queue = "q".to_owned();
-    settle.settlements = vec![v1::Settlement { receipt: "no receipt".to_owned(), action }];
+    let settle = unit_write::Settle {
+        queue: "q".to_owned(),
+        settlements: vec![v1::Settlement { receipt: "no receipt".to_owned(), action }],
+    };
     Write::Settle(settle)
 }
 
 /// Returns a write of offset 2 for the group `g`, by a member with this epoch if there is one.
 fn offsets(expected: Expected, epoch: Option<i32>) -> Write {
-    let mut offset = unit_write::Offset::default();
-    offset.offset =
-        Some(v1::GroupOffset { topic: "t".to_owned(), offset: 2, ..Default::default() });
-    offset.expected = Some(expected);
+    let offset = v1::GroupOffset { topic: "t".to_owned(), offset: 2, ..Default::default() };
+    let offset = unit_write::Offset { offset: Some(offset), expected: Some(expected) };
     let mut offsets = unit_write::Offsets::default();
     (offsets.group, offsets.offsets) = ("g".to_owned(), vec![offset]);
     offsets.member = epoch.map(|epoch| {
@@ -73,19 +72,16 @@ fn offsets(expected: Expected, epoch: Option<i32>) -> Write {
 }
 
 fn unit(writes: Vec<Write>, key: Option<&str>) -> v1::Unit {
-    let wrap = |write| {
-        let mut wire = v1::UnitWrite::default();
-        wire.write = Some(write);
-        wire
-    };
-    let mut unit = v1::Unit::default();
-    unit.writes = writes.into_iter().map(wrap).collect();
-    unit.key = key.map(|name| {
-        let mut key = v1::IdempotencyKey::default();
-        (key.name, key.result) = (name.to_owned(), "result".into());
-        key
-    });
-    unit
+    let wrap = |write| v1::UnitWrite { write: Some(write) };
+    v1::Unit {
+        writes: writes.into_iter().map(wrap).collect(),
+        key: key.map(|name| {
+            let mut key = v1::IdempotencyKey::default();
+            (key.name, key.result) = (name.to_owned(), "result".into());
+            key
+        }),
+        ..Default::default()
+    }
 }
 
 fn outcome<T>(result: Result<Response<T>, Status>) -> Result<T, v1::Error> {
@@ -94,14 +90,12 @@ fn outcome<T>(result: Result<Response<T>, Status>) -> Result<T, v1::Error> {
 }
 
 async fn commit(service: &Service, unit: v1::Unit) -> Result<v1::CommitUnitResponse, v1::Error> {
-    let mut request = v1::CommitUnitRequest::default();
-    request.unit = Some(unit);
+    let request = v1::CommitUnitRequest { unit: Some(unit) };
     outcome(service.commit(Request::new(request)).await)
 }
 
 async fn prepare(service: &Service, unit: v1::Unit) -> Result<String, v1::Error> {
-    let mut request = v1::PrepareUnitRequest::default();
-    request.unit = Some(unit);
+    let request = v1::PrepareUnitRequest { unit: Some(unit) };
     Ok(outcome(service.prepare(Request::new(request)).await)?.transaction_id)
 }
 
@@ -115,8 +109,7 @@ async fn describe(
     service: &Service,
     subject: Option<Subject>,
 ) -> Result<v1::DescribeTransactionResponse, v1::Error> {
-    let mut request = v1::DescribeTransactionRequest::default();
-    request.subject = subject;
+    let request = v1::DescribeTransactionRequest { subject };
     outcome(service.describe(Request::new(request)).await)
 }
 
@@ -129,9 +122,10 @@ async fn list(service: &Service, after: &str) -> Result<(Vec<String>, bool), v1:
 
 /// Returns the committed offset of the group `g`, and whether another one is pending.
 async fn position(service: &Service) -> (Option<u64>, bool) {
-    let mut request = v1::FetchStableOffsetsRequest::default();
-    request.group = "g".to_owned();
-    request.partitions = vec![v1::TopicPartition { topic: "t".to_owned(), partition: 0 }];
+    let request = v1::FetchStableOffsetsRequest {
+        group: "g".to_owned(),
+        partitions: vec![v1::TopicPartition { topic: "t".to_owned(), partition: 0 }],
+    };
     let response = outcome(service.fetch_offsets(Request::new(request)).await).expect("is valid");
     (response.positions[0].offset, response.positions[0].pending)
 }

@@ -9,7 +9,7 @@ use kontiki_broker::produce::PartitionRecords;
 use kontiki_broker::transactions::unit::{
     IdempotencyKey, Unit, UnitOutcome, UnitWrite, WriteOutcome,
 };
-use kontiki_proto::latest as v1;
+use kontiki_proto::v1;
 use kontiki_state::group::Expected;
 use v1::unit_write::Write;
 use v1::unit_write::offset::Expected as WireExpected;
@@ -64,8 +64,7 @@ impl Service {
         partitions: Vec<v1::ProduceResult>,
         outcomes: &mut impl Iterator<Item = WriteOutcome>,
     ) -> Option<v1::UnitWriteResult> {
-        let mut wire = v1::UnitWriteResult::default();
-        wire.partitions = partitions;
+        let mut wire = v1::UnitWriteResult { partitions, ..Default::default() };
         for result in &mut wire.partitions {
             if let WriteOutcome::Produced(offset) = outcomes.next()? {
                 (result.base_offset, result.offset_known) = (offset, true);
@@ -169,7 +168,7 @@ fn write_from_wire(write: Option<Write>) -> Result<UnitWrite, Error> {
             let (store, append) = append_from_wire(append)?;
             Ok(UnitWrite::Append { store, append })
         }
-        _ => {
+        None => {
             let expected = "produce, send, publish, settle, offsets or append";
             Err(Error::invalid("write", "absent", expected))
         }
@@ -187,7 +186,9 @@ fn offset(wire: v1::unit_write::Offset) -> Result<(Offset, Expected), Error> {
         None => Expected::Any,
         Some(WireExpected::ExpectedOffset(offset)) => Expected::Offset(offset),
         Some(WireExpected::ExpectedNone(true)) => Expected::None,
-        Some(_) => return Err(Error::invalid("offsets.expected_none", false, "true, or no value")),
+        Some(WireExpected::ExpectedNone(false)) => {
+            return Err(Error::invalid("offsets.expected_none", false, "true, or no value"));
+        }
     };
     let absent = || Error::invalid("offsets.offset", "absent", "a partition and its offset");
     Ok((offset_from_wire(wire.offset.ok_or_else(absent)?), expected))

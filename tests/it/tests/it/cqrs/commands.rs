@@ -117,7 +117,12 @@ async fn a_command_of_an_unknown_type_stays_in_its_queue() {
         client.unit().send("commands", message).commit().await.unwrap();
     }
     wait::until("two failed deliveries", || async move {
-        let request = v1::PeekRequest { queue: "commands".to_owned(), from: 0, max_messages: 10 };
+        let request = v1::PeekRequest {
+            queue: "commands".to_owned(),
+            from: 0,
+            max_messages: 10,
+            ..Default::default()
+        };
         let messages = client.admin().peek(request).await.unwrap().messages;
         let failed = messages.into_iter().filter_map(|it| it.message).filter(|it| it.failures > 0);
         if failed.count() == 2 { Ok(()) } else { Err("fewer") }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use kontiki_broker::fetch::FetchedRecords;
-use kontiki_proto::latest::fetch_stream_request::{Close, Credit, Open};
+use kontiki_proto::v1::fetch_stream_request::{Close, Credit, Open};
 use kontiki_records::{BatchBuilder, Compression, Limits};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
