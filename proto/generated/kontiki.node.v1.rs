@@ -17,19 +17,17 @@ pub struct Hello {
     pub from_node: u32,
     #[prost(uint32, tag = "4")]
     pub to_node: u32,
-    /// After responding to a leader, this node votes for no other candidate for this long. Older
-    /// releases send 0, which means 300 ms.
+    /// After responding to a leader, this node votes for no other candidate for this long.
     #[prost(uint32, tag = "5")]
     pub promise_ms: u32,
-    /// The clocks of the node that accepts the connection. Absent if it runs an older release, which
-    /// rejects clock requests.
+    /// The clocks of the node that accepts the connection.
     #[prost(message, optional, tag = "6")]
     pub clock: ::core::option::Option<ClockReading>,
     /// The address at which other nodes reach the connecting node. A receiver that has lost its data
     /// can use it to rejoin the cluster.
     #[prost(string, tag = "7")]
     pub peer_address: ::prost::alloc::string::String,
-    /// Whether the node that accepts the connection reassembles FRAGMENT frames.
+    /// Always set by the node that accepts the connection: 0.3.0 sends FRAGMENT frames only then.
     #[prost(bool, tag = "8")]
     pub accepts_fragments: bool,
     /// Whether the connecting node uses a relay, because its direct link is cut.
@@ -314,7 +312,7 @@ pub struct IdentifyResponse {
     #[prost(bool, tag = "5")]
     pub founded: bool,
     /// The client address in the node's own configuration, which may differ from the one in the
-    /// catalog. Older releases leave it empty.
+    /// catalog.
     #[prost(string, tag = "6")]
     pub client_address: ::prost::alloc::string::String,
 }
@@ -411,21 +409,17 @@ pub struct ProposeRequest {
     pub payloads: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
     #[prost(uint32, tag = "5")]
     pub timeout_ms: u32,
-    /// Ignored: a response follows `apply`. Older nodes send 1 if they need no reply.
-    #[prost(uint32, tag = "6")]
-    pub ack: u32,
     /// Once a node has refused a proposal of a stream because it cannot lead the shard, it refuses the
     /// shard's later ones of the same round. They would overtake the retry. 0: `apply` checks it.
     #[prost(uint64, tag = "9")]
     pub round: u64,
-    /// With `messages`: the number of messages. Older nodes send 0.
+    /// With `messages`: the number of messages.
     #[prost(uint32, tag = "10")]
     pub message_count: u32,
     /// The leader drops the command if it has not proposed it within this time. 0: it never does.
-    /// Older nodes ignore it.
     #[prost(uint32, tag = "11")]
     pub expiry_ms: u32,
-    /// The command may wait this long for another one, whose entry it shares. Older nodes ignore it.
+    /// The command may wait this long for another one, whose entry it shares.
     #[prost(uint32, tag = "12")]
     pub defer_ms: u32,
     /// A hint that the command may make a queue's messages deliverable. The leader can then lease them
@@ -456,10 +450,10 @@ pub struct ProposeResponse {
     pub failure: ::core::option::Option<Failure>,
     #[prost(bytes = "bytes", tag = "3")]
     pub reply: ::prost::bytes::Bytes,
-    /// Whether the leader's commits are mostly CPU time. Not set by older nodes.
+    /// Whether the leader's commits are mostly CPU time.
     #[prost(bool, tag = "4")]
     pub has_short_commits: bool,
-    /// The duration of the leader's last commit. Not set by older nodes.
+    /// The duration of the leader's last commit.
     #[prost(uint32, tag = "5")]
     pub commit_us: u32,
 }
@@ -543,7 +537,7 @@ pub struct CatalogLease {
     /// The index up to which the node has applied the catalog.
     #[prost(uint64, tag = "2")]
     pub applied_index: u64,
-    /// Identifies the node's process; 0 from earlier releases.
+    /// Identifies the node's process.
     #[prost(uint64, tag = "3")]
     pub process: u64,
     /// The process no longer uses its copy of the catalog, so that changes need not wait for it.
@@ -687,7 +681,7 @@ pub struct StatusResponse {
     /// Whether the node is still opening its replicas, so that `shards` is partial.
     #[prost(bool, tag = "10")]
     pub opening: bool,
-    /// Whether the node's replicas have not yet caught up since it started.
+    /// Whether the node's replicas have not yet caught up since it started. Unused.
     #[prost(bool, tag = "11")]
     pub catching_up: bool,
     /// Whether disk space is so low that the node rejects new records even as a follower.
@@ -696,22 +690,21 @@ pub struct StatusResponse {
     /// The first record batches that the node cannot read, lost ones first.
     #[prost(message, repeated, tag = "13")]
     pub damaged_batches: ::prost::alloc::vec::Vec<status_response::DamagedBatch>,
-    /// The members to which the node has no connection. Not set by older releases.
+    /// The members to which the node has no connection.
     #[prost(uint32, repeated, tag = "14")]
     pub unreachable_nodes: ::prost::alloc::vec::Vec<u32>,
     /// On the catalog's leader: the most urgent replica moves that cannot start.
     #[prost(message, repeated, tag = "15")]
     pub waiting_moves: ::prost::alloc::vec::Vec<status_response::WaitingMove>,
-    /// The resources of which the node is short. Not set by older releases.
+    /// The resources of which the node is short.
     #[prost(message, repeated, tag = "16")]
     pub shortages: ::prost::alloc::vec::Vec<status_response::Shortage>,
-    /// The token issuers of which the node has no signing key. Not set by older releases.
+    /// The token issuers of which the node has no signing key.
     #[prost(string, repeated, tag = "17")]
     pub keyless_issuers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Not set by older releases.
     #[prost(message, optional, tag = "18")]
     pub fitness: ::core::option::Option<Fitness>,
-    /// Streams in the led event stores whose `$acl` restricts reads. Not set by older releases.
+    /// Streams in the led event stores whose `$acl` restricts reads. Not set by 0.3.0.
     #[prost(uint64, tag = "19")]
     pub unenforced_rules: u64,
 }
@@ -740,16 +733,15 @@ pub mod status_response {
         pub failed: bool,
         #[prost(enumeration = "shard::Role", tag = "10")]
         pub role: i32,
-        /// On a leader: the replication lag of each voter, in entries, in the order of `voters`. For
-        /// older releases, which compare it with 1,000, it is the maximum value if a voter with a smaller
-        /// lag has not caught up.
+        /// On a leader: the entries of each of `lags`, or the maximum value if a voter that lacks at
+        /// most 1,000 has not caught up. Unused.
         #[prost(uint64, repeated, tag = "11")]
         pub behind: ::prost::alloc::vec::Vec<u64>,
         /// If the replica has halted: the index of the entry whose `apply` panicked. `failed` is then
-        /// also set, so that older releases do not count the replica towards a quorum.
+        /// also set.
         #[prost(uint64, optional, tag = "12")]
         pub halted_index: ::core::option::Option<u64>,
-        /// On a leader: the lag of each voter, in the order of `voters`. Not set by older releases.
+        /// On a leader: the lag of each voter, in the order of `voters`.
         #[prost(message, repeated, tag = "13")]
         pub lags: ::prost::alloc::vec::Vec<Lag>,
         /// On a leader: the copies that it is sending.
@@ -780,7 +772,6 @@ pub mod status_response {
         )]
         #[repr(i32)]
         pub enum Role {
-            /// Sent by older releases.
             Unspecified = 0,
             Follower = 1,
             Leader = 2,
@@ -1092,7 +1083,7 @@ pub mod history_response {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ActivityRequest {
-    /// If set, the node reports only `clients`. Earlier releases ignore it.
+    /// If set, the node reports only `clients`.
     #[prost(message, repeated, tag = "1")]
     pub clients_of: ::prost::alloc::vec::Vec<activity_request::Object>,
 }
@@ -1124,7 +1115,7 @@ pub struct ActivityPart {
     pub busy_us: u32,
     #[prost(message, repeated, tag = "6")]
     pub groups: ::prost::alloc::vec::Vec<activity_part::Group>,
-    /// Shards whose last group is in this response. Earlier releases report no groups.
+    /// Shards whose last group is in this response.
     #[prost(uint32, repeated, tag = "7")]
     pub group_shards: ::prost::alloc::vec::Vec<u32>,
     #[prost(message, repeated, tag = "8")]
@@ -1136,7 +1127,7 @@ pub struct ActivityPart {
     pub discards: ::prost::alloc::vec::Vec<activity_part::Discard>,
     #[prost(message, repeated, tag = "11")]
     pub readers: ::prost::alloc::vec::Vec<activity_part::Reader>,
-    /// Whether the report includes `readers`. Those of earlier releases do not.
+    /// Always set in one part of a report: 0.3.0 uses `readers` only then.
     #[prost(bool, tag = "12")]
     pub has_readers: bool,
 }
@@ -1168,15 +1159,15 @@ pub mod activity_part {
         /// Set if the partition is a queue.
         #[prost(message, optional, tag = "4")]
         pub queue: ::core::option::Option<Queue>,
-        /// The partition's cluster-wide id and its high watermark. Earlier releases set neither.
+        /// The partition's cluster-wide id and its high watermark.
         #[prost(uint64, tag = "5")]
         pub id: u64,
         #[prost(uint64, optional, tag = "6")]
         pub end_offset: ::core::option::Option<u64>,
-        /// Whether some offsets may be markers, aborted records or gaps. Not set by earlier releases.
+        /// Whether some offsets may be markers, aborted records or gaps.
         #[prost(bool, tag = "7")]
         pub is_sparse: bool,
-        /// The offset after the last record that retention has deleted. Not set by earlier releases.
+        /// The offset after the last record that retention has deleted.
         #[prost(uint64, tag = "8")]
         pub expired_to: u64,
         /// When `expired_to` last advanced, in milliseconds since 1970; 0 if that is unknown.
@@ -1215,17 +1206,15 @@ pub mod activity_part {
         /// 0: the queue has no circuit breaker. 1: closed. 2: open. 3: half-open.
         #[prost(uint32, tag = "9")]
         pub breaker: u32,
-        /// Messages transferred to other queues since the queue was created. Not set by earlier
-        /// releases.
+        /// Messages transferred to other queues since the queue was created.
         #[prost(uint64, optional, tag = "10")]
         pub moved: ::core::option::Option<u64>,
         /// The part of `moving` that is set aside because its target does not accept it.
         #[prost(uint64, tag = "11")]
         pub parked: u64,
-        /// Not set by earlier releases.
         #[prost(message, optional, tag = "12")]
         pub progress: ::core::option::Option<Progress>,
-        /// Expired messages that a grace period keeps. Not set by earlier releases.
+        /// Expired messages that a grace period keeps.
         #[prost(uint64, tag = "13")]
         pub held: u64,
         /// Dead letters that have no target.
@@ -1329,8 +1318,7 @@ pub mod activity_part {
         /// Whether the group has members, and none of them subscribes to the topic.
         #[prost(bool, tag = "5")]
         pub is_former: bool,
-        /// When each of `offsets` was first set or moved back, in milliseconds since 1970. Not set by
-        /// earlier releases.
+        /// When each of `offsets` was first set or moved back, in milliseconds since 1970.
         #[prost(int64, repeated, tag = "6")]
         pub since_ms: ::prost::alloc::vec::Vec<i64>,
     }
@@ -1712,8 +1700,8 @@ pub mod raft_client {
                 .insert(GrpcMethod::new("kontiki.node.v1.Raft", "Snapshot"));
             self.inner.client_streaming(req, path, codec).await
         }
-        /// Makes a replica equal to a snapshot in place, from feature level 9 on. The caller sends the
-        /// header, and then responds to each request of the replica.
+        /// Makes a replica equal to a snapshot in place. The caller sends the header, and then responds to
+        /// each request of the replica.
         pub async fn copy_ranges(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::SnapshotPart>,
@@ -1750,7 +1738,7 @@ pub mod raft_client {
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Reports the state of a replica, and reads its record batches, for a caller that has lost rows
-        /// and finds no leader. From feature level 9 on.
+        /// and finds no leader.
         pub async fn inspect_replica(
             &mut self,
             request: impl tonic::IntoRequest<super::InspectReplicaRequest>,
@@ -1806,8 +1794,8 @@ pub mod raft_server {
             >
             + std::marker::Send
             + 'static;
-        /// Makes a replica equal to a snapshot in place, from feature level 9 on. The caller sends the
-        /// header, and then responds to each request of the replica.
+        /// Makes a replica equal to a snapshot in place. The caller sends the header, and then responds to
+        /// each request of the replica.
         fn copy_ranges(
             &self,
             request: tonic::Request<tonic::Streaming<super::SnapshotPart>>,
@@ -1821,7 +1809,7 @@ pub mod raft_server {
             tonic::Status,
         >> + std::marker::Send;
         /// Reports the state of a replica, and reads its record batches, for a caller that has lost rows
-        /// and finds no leader. From feature level 9 on.
+        /// and finds no leader.
         fn inspect_replica(
             &self,
             request: tonic::Request<super::InspectReplicaRequest>,
@@ -2270,8 +2258,7 @@ pub mod peer_client {
             let request = methods::read.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
-        /// Carries all standing receives of the caller: their credit, and their deliveries. From feature
-        /// level 11 on.
+        /// Carries all standing receives of the caller: their credit, and their deliveries.
         pub async fn consume(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::ConsumeRequest>,
@@ -2594,8 +2581,7 @@ pub mod peer_server {
             >
             + std::marker::Send
             + 'static;
-        /// Carries all standing receives of the caller: their credit, and their deliveries. From feature
-        /// level 11 on.
+        /// Carries all standing receives of the caller: their credit, and their deliveries.
         fn consume(
             &self,
             request: tonic::Request<tonic::Streaming<super::ConsumeRequest>>,

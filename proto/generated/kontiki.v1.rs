@@ -21,6 +21,9 @@ pub struct BeginBackupResponse {
     pub paused_ms: u32,
     #[prost(message, repeated, tag = "7")]
     pub shards: ::prost::alloc::vec::Vec<BackupShard>,
+    /// Set if a planned switch has fenced the cluster: the time since which its data has not changed.
+    #[prost(int64, optional, tag = "8")]
+    pub fenced_ms: ::core::option::Option<i64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BackupShard {
@@ -51,17 +54,15 @@ pub struct EndBackupRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EndBackupResponse {}
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RecordBackupRequest {
     /// The backup's time_ms, as in BeginBackupResponse. A time in the future counts as now.
     #[prost(int64, tag = "1")]
     pub time_ms: i64,
 }
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RecordBackupResponse {}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReadBackupRequest {
     #[prost(bytes = "bytes", tag = "1")]
     pub backup_id: ::prost::bytes::Bytes,
@@ -73,9 +74,17 @@ pub struct ReadBackupRequest {
     /// Resume after the row with this key; empty: start at the first row.
     #[prost(bytes = "bytes", tag = "4")]
     pub after: ::prost::bytes::Bytes,
+    /// For an incremental backup: up to 4,096 consecutive key ranges whose rows the caller has. The
+    /// first begins after `after`, and the stream ends with the last. An unchanged range is reported
+    /// instead of its rows.
+    #[prost(message, repeated, tag = "5")]
+    pub known: ::prost::alloc::vec::Vec<KnownRange>,
+    /// Keep the users' password hashes and access keys in the catalog's rows, for a standby. Requires the
+    /// permission to alter access, and TLS if any user has a secret.
+    #[prost(bool, tag = "6")]
+    pub secrets: bool,
 }
 /// A key range of an earlier backup of the same shard.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KnownRange {
     /// The range's last key; empty: the range extends to the end of the shard.
@@ -96,6 +105,12 @@ pub struct BackupPart {
     /// Whether this is the last part. A stream that ends without such a part was interrupted.
     #[prost(bool, tag = "3")]
     pub last: bool,
+    /// Identifies the rows in a later KnownRange. Empty for the catalog.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub digest: ::prost::bytes::Bytes,
+    /// If set, the part has no rows, and stands for the unchanged range with this index in `known`.
+    #[prost(uint32, optional, tag = "5")]
+    pub unchanged: ::core::option::Option<u32>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BackupRow {
@@ -166,7 +181,6 @@ pub struct FinishRestoreRequest {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FinishRestoreResponse {}
 /// A backup of a standby's primary.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StandbyBackup {
     #[prost(bytes = "bytes", tag = "1")]
@@ -188,10 +202,8 @@ pub struct StandbyBackup {
     #[prost(uint64, tag = "6")]
     pub behind_ms_max: u64,
 }
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DescribeStandbyRequest {}
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DescribeStandbyResponse {
     /// Absent if the cluster has never been a standby.
@@ -202,12 +214,11 @@ pub struct DescribeStandbyResponse {
     pub complete_ms: ::core::option::Option<i64>,
     #[prost(bool, tag = "3")]
     pub promoted: bool,
-    /// Also set if the cluster is no standby. Older nodes omit it.
+    /// Also set if the cluster is no standby.
     #[prost(message, optional, tag = "10")]
     pub switch_status: ::core::option::Option<SwitchStatus>,
 }
 /// The response has no shards while the standby has fewer than the backup: call AddShards first.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FollowBackupRequest {
     #[prost(message, optional, tag = "1")]
@@ -216,7 +227,6 @@ pub struct FollowBackupRequest {
     #[prost(uint32, tag = "2")]
     pub feature_level: u32,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReplaceRangeRequest {
     /// The rows. Part numbers begin at 0 with each backup. The catalog gets all its rows every time.
@@ -229,14 +239,12 @@ pub struct ReplaceRangeRequest {
     #[prost(bytes = "bytes", tag = "3")]
     pub last_key: ::prost::bytes::Bytes,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DescribeGraceRequest {
     /// The last name of the previous page; empty: the first page.
     #[prost(string, tag = "1")]
     pub after: ::prost::alloc::string::String,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DescribeGraceResponse {
     /// Only the topics and queues that the caller may describe.
@@ -252,7 +260,6 @@ pub struct DescribeGraceResponse {
     #[prost(uint32, optional, tag = "4")]
     pub low_disk_node_id: ::core::option::Option<u32>,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GracePeriod {
     #[prost(string, tag = "1")]
@@ -273,7 +280,6 @@ pub struct GracePeriod {
     #[prost(bool, tag = "6")]
     pub delivers_expired: bool,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ChangeGraceRequest {
     #[prost(oneof = "change_grace_request::Change", tags = "1, 2, 3, 4")]
@@ -281,7 +287,6 @@ pub struct ChangeGraceRequest {
 }
 /// Nested message and enum types in `ChangeGraceRequest`.
 pub mod change_grace_request {
-    #[non_exhaustive]
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Change {
         /// Ends the period of this topic or event store.
@@ -298,11 +303,9 @@ pub mod change_grace_request {
         DeliverExpired(::prost::alloc::string::String),
     }
 }
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ChangeGraceResponse {}
 /// A cluster's part in planned switches, as a primary and as a standby.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SwitchStatus {
     /// The id of the responding cluster.
@@ -330,7 +333,6 @@ pub struct SwitchStatus {
     #[prost(bool, tag = "8")]
     pub only_default_store: bool,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SwitchPrimaryRequest {
     #[prost(enumeration = "SwitchStep", tag = "1")]
@@ -344,10 +346,8 @@ pub struct SwitchPrimaryRequest {
     #[prost(string, tag = "4")]
     pub standby_id: ::prost::alloc::string::String,
 }
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SwitchPrimaryResponse {}
-#[non_exhaustive]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum SwitchStep {
@@ -362,8 +362,7 @@ pub enum SwitchStep {
     /// For the primary: accept writes again. Send it only after REFUSE has succeeded: the primary
     /// cannot check that, and both clusters could otherwise accept writes.
     Lift = 4,
-    /// For the primary: record that the standby is promoted, after which LIFT fails. Optional, and
-    /// requires feature level 11.
+    /// For the primary: record that the standby is promoted, after which LIFT fails. Optional.
     Finish = 5,
 }
 impl SwitchStep {
@@ -539,7 +538,7 @@ pub mod backup_client {
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Reports that a backup has been stored completely. The metric kontiki_backup_last_seconds shows
-        /// the newest reported time. Requires feature level 8.
+        /// the newest reported time.
         pub async fn record_backup(
             &mut self,
             request: impl tonic::IntoRequest<super::RecordBackupRequest>,
@@ -586,6 +585,92 @@ pub mod backup_client {
             let request = methods::finish_restore.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
+        /// FinishRestore and Mirrors.PromoteMirror begin a grace period of 24 hours, in which no retention
+        /// or expiry deletes the data. A planned switch that finishes within 10 minutes only protects
+        /// queues from deletion as unused.
+        ///
+        /// Returns one page of the topics and queues that are in a grace period, in name order.
+        pub async fn describe_grace(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeGraceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeGraceResponse>,
+            tonic::Status,
+        > {
+            let request = methods::describe_grace.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
+        }
+        /// Ends grace periods, or lets a queue deliver expired messages. Takes effect within seconds.
+        pub async fn change_grace(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ChangeGraceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ChangeGraceResponse>,
+            tonic::Status,
+        > {
+            let request = methods::change_grace.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
+        }
+        /// A standby is a restore that moves on to newer backups until FinishRestore promotes it.
+        ///
+        /// Returns the backup that a standby holds or is applying.
+        pub async fn describe_standby(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeStandbyRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeStandbyResponse>,
+            tonic::Status,
+        > {
+            let request = methods::describe_standby.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
+        }
+        /// Makes a new cluster a standby, begins applying a newer backup, or returns the progress of the
+        /// current one. Fails with CONFLICT (code 291) if the backup is older, belongs to another primary
+        /// or has another base, or if the standby was promoted.
+        pub async fn follow_backup(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FollowBackupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::BeginRestoreResponse>,
+            tonic::Status,
+        > {
+            let request = methods::follow_backup.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
+        }
+        /// Makes a key range of a standby's shard equal to the rows. Parts that were applied are ignored.
+        pub async fn replace_range(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReplaceRangeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RestorePartResponse>,
+            tonic::Status,
+        > {
+            let request = methods::replace_range.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
+        }
+        /// Reports that a standby has all parts of its backup, so that it can be promoted.
+        pub async fn complete_backup(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FinishRestoreRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FinishRestoreResponse>,
+            tonic::Status,
+        > {
+            let request = methods::complete_backup.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
+        }
+        /// Takes one step of a planned switch from a primary to its standby. Each step is idempotent, and
+        /// fails with CONFLICT (code 294) if it does not fit the cluster's state.
+        pub async fn switch_primary(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SwitchPrimaryRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SwitchPrimaryResponse>,
+            tonic::Status,
+        > {
+            let request = methods::switch_primary.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
+        }
     }
     #[doc(hidden)]
     #[allow(non_upper_case_globals)]
@@ -605,6 +690,20 @@ pub mod backup_client {
             Method::new("/kontiki.v1.Backup/RestorePart");
         pub const finish_restore: Method<super::super::FinishRestoreRequest, super::super::FinishRestoreResponse> =
             Method::new("/kontiki.v1.Backup/FinishRestore");
+        pub const describe_grace: Method<super::super::DescribeGraceRequest, super::super::DescribeGraceResponse> =
+            Method::new("/kontiki.v1.Backup/DescribeGrace");
+        pub const change_grace: Method<super::super::ChangeGraceRequest, super::super::ChangeGraceResponse> =
+            Method::new("/kontiki.v1.Backup/ChangeGrace");
+        pub const describe_standby: Method<super::super::DescribeStandbyRequest, super::super::DescribeStandbyResponse> =
+            Method::new("/kontiki.v1.Backup/DescribeStandby");
+        pub const follow_backup: Method<super::super::FollowBackupRequest, super::super::BeginRestoreResponse> =
+            Method::new("/kontiki.v1.Backup/FollowBackup");
+        pub const replace_range: Method<super::super::ReplaceRangeRequest, super::super::RestorePartResponse> =
+            Method::new("/kontiki.v1.Backup/ReplaceRange");
+        pub const complete_backup: Method<super::super::FinishRestoreRequest, super::super::FinishRestoreResponse> =
+            Method::new("/kontiki.v1.Backup/CompleteBackup");
+        pub const switch_primary: Method<super::super::SwitchPrimaryRequest, super::super::SwitchPrimaryResponse> =
+            Method::new("/kontiki.v1.Backup/SwitchPrimary");
     }
 }
 /// Generated server implementations.
@@ -619,27 +718,26 @@ pub mod backup_server {
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with BackupServer.
-    #[async_trait]
     pub trait Backup: std::marker::Send + std::marker::Sync + 'static {
         /// Takes a point-in-time copy of all shards. Writes pause meanwhile, typically for a few
         /// milliseconds. The nodes keep the copies until EndBackup, or until they have been unused for a
         /// minute.
-        async fn begin_backup(
+        fn begin_backup(
             &self,
             request: tonic::Request<super::BeginBackupRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::BeginBackupResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Keeps the shard copies of a backup from expiring. Fails with NOT_FOUND (code 1081) if a node
         /// has lost its copies, in which case the backup cannot be completed.
-        async fn keep_backup(
+        fn keep_backup(
             &self,
             request: tonic::Request<super::KeepBackupRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::KeepBackupResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Server streaming response type for the ReadBackup method.
         type ReadBackupStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::BackupPart, tonic::Status>,
@@ -647,54 +745,119 @@ pub mod backup_server {
             + std::marker::Send
             + 'static;
         /// Streams the copy of one shard.
-        async fn read_backup(
+        fn read_backup(
             &self,
             request: tonic::Request<super::ReadBackupRequest>,
-        ) -> std::result::Result<tonic::Response<Self::ReadBackupStream>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<Self::ReadBackupStream>, tonic::Status>> + std::marker::Send;
         /// Deletes the point-in-time shard copies that the nodes keep for a backup.
-        async fn end_backup(
+        fn end_backup(
             &self,
             request: tonic::Request<super::EndBackupRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::EndBackupResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Reports that a backup has been stored completely. The metric kontiki_backup_last_seconds shows
-        /// the newest reported time. Requires feature level 8.
-        async fn record_backup(
+        /// the newest reported time.
+        fn record_backup(
             &self,
             request: tonic::Request<super::RecordBackupRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::RecordBackupResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Prepares a new cluster for a restore, or returns the progress of a restore already started.
         /// Fails with CONFLICT (code 291) if the cluster has been used, has a different number of shards,
         /// or is restoring another backup.
-        async fn begin_restore(
+        fn begin_restore(
             &self,
             request: tonic::Request<super::BeginRestoreRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::BeginRestoreResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Writes the rows of the next BackupPart to a shard. Parts that were already restored are
         /// ignored.
-        async fn restore_part(
+        fn restore_part(
             &self,
             request: tonic::Request<super::RestorePartRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::RestorePartResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Completes the restore after the last part. The cluster then serves the restored data.
-        async fn finish_restore(
+        fn finish_restore(
             &self,
             request: tonic::Request<super::FinishRestoreRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::FinishRestoreResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
+        /// FinishRestore and Mirrors.PromoteMirror begin a grace period of 24 hours, in which no retention
+        /// or expiry deletes the data. A planned switch that finishes within 10 minutes only protects
+        /// queues from deletion as unused.
+        ///
+        /// Returns one page of the topics and queues that are in a grace period, in name order.
+        fn describe_grace(
+            &self,
+            request: tonic::Request<super::DescribeGraceRequest>,
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<super::DescribeGraceResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
+        /// Ends grace periods, or lets a queue deliver expired messages. Takes effect within seconds.
+        fn change_grace(
+            &self,
+            request: tonic::Request<super::ChangeGraceRequest>,
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<super::ChangeGraceResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
+        /// A standby is a restore that moves on to newer backups until FinishRestore promotes it.
+        ///
+        /// Returns the backup that a standby holds or is applying.
+        fn describe_standby(
+            &self,
+            request: tonic::Request<super::DescribeStandbyRequest>,
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<super::DescribeStandbyResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
+        /// Makes a new cluster a standby, begins applying a newer backup, or returns the progress of the
+        /// current one. Fails with CONFLICT (code 291) if the backup is older, belongs to another primary
+        /// or has another base, or if the standby was promoted.
+        fn follow_backup(
+            &self,
+            request: tonic::Request<super::FollowBackupRequest>,
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<super::BeginRestoreResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
+        /// Makes a key range of a standby's shard equal to the rows. Parts that were applied are ignored.
+        fn replace_range(
+            &self,
+            request: tonic::Request<super::ReplaceRangeRequest>,
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<super::RestorePartResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
+        /// Reports that a standby has all parts of its backup, so that it can be promoted.
+        fn complete_backup(
+            &self,
+            request: tonic::Request<super::FinishRestoreRequest>,
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<super::FinishRestoreResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
+        /// Takes one step of a planned switch from a primary to its standby. Each step is idempotent, and
+        /// fails with CONFLICT (code 294) if it does not fit the cluster's state.
+        fn switch_primary(
+            &self,
+            request: tonic::Request<super::SwitchPrimaryRequest>,
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<super::SwitchPrimaryResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
     }
     /// Backs up a whole cluster and restores it into a new one. `kontiki backup` uses this service and
     /// stores backups in a directory or an S3-compatible store. Rows are opaque to clients.
@@ -884,6 +1047,62 @@ pub mod backup_server {
                         })
                     })
                 }
+                "/kontiki.v1.Backup/DescribeGrace" => {
+                    server.serve(req, decode::<super::DescribeGraceRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Backup>::describe_grace(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
+                }
+                "/kontiki.v1.Backup/ChangeGrace" => {
+                    server.serve(req, decode::<super::ChangeGraceRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Backup>::change_grace(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
+                }
+                "/kontiki.v1.Backup/DescribeStandby" => {
+                    server.serve(req, decode::<super::DescribeStandbyRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Backup>::describe_standby(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
+                }
+                "/kontiki.v1.Backup/FollowBackup" => {
+                    server.serve(req, decode::<super::FollowBackupRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Backup>::follow_backup(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
+                }
+                "/kontiki.v1.Backup/ReplaceRange" => {
+                    server.serve(req, decode::<super::ReplaceRangeRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Backup>::replace_range(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
+                }
+                "/kontiki.v1.Backup/CompleteBackup" => {
+                    server.serve(req, decode::<super::FinishRestoreRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Backup>::complete_backup(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
+                }
+                "/kontiki.v1.Backup/SwitchPrimary" => {
+                    server.serve(req, decode::<super::SwitchPrimaryRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Backup>::switch_primary(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
+                }
                 _ => {
                     Box::pin(async move {
                         let mut response = http::Response::new(
@@ -925,7 +1144,6 @@ pub mod backup_server {
     }
 }
 /// Selects objects. The default selects all.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DefinitionScope {
     /// Only these kinds, such as "topic". Empty: all.
@@ -936,19 +1154,16 @@ pub struct DefinitionScope {
     #[prost(string, tag = "2")]
     pub prefix: ::prost::alloc::string::String,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ExportDefinitionsRequest {
     #[prost(message, optional, tag = "1")]
     pub scope: ::core::option::Option<DefinitionScope>,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ExportDefinitionsResponse {
     #[prost(string, repeated, tag = "1")]
     pub definitions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PlanDefinitionsRequest {
     #[prost(string, repeated, tag = "1")]
@@ -959,7 +1174,6 @@ pub struct PlanDefinitionsRequest {
     #[prost(message, optional, tag = "2")]
     pub prune: ::core::option::Option<DefinitionScope>,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PlanDefinitionsResponse {
     /// In the order in which they must be applied. Empty if there are errors.
@@ -977,7 +1191,6 @@ pub struct PlanDefinitionsResponse {
     pub opened: ::prost::alloc::vec::Vec<DefinitionNote>,
 }
 /// A consequence of a plan for an object that exists afterwards.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DefinitionNote {
     /// The kind and identity of the object, such as "topic cards".
@@ -987,7 +1200,6 @@ pub struct DefinitionNote {
     pub detail: ::prost::alloc::string::String,
 }
 /// The creation, update or deletion of one object.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DefinitionChange {
     /// "create", "update" or "delete".
@@ -1013,7 +1225,6 @@ pub struct DefinitionChange {
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The reason why a definition cannot be applied.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DefinitionError {
     /// The index of the definition in the request. Absent for a deletion.
@@ -1025,7 +1236,6 @@ pub struct DefinitionError {
     #[prost(string, tag = "3")]
     pub message: ::prost::alloc::string::String,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ApplyDefinitionRequest {
     #[prost(string, tag = "1")]
@@ -1037,9 +1247,333 @@ pub struct ApplyDefinitionRequest {
     #[prost(bool, tag = "3")]
     pub allow_data_loss: bool,
 }
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ApplyDefinitionResponse {}
+/// Generated client implementations.
+pub mod definitions_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+        clippy::double_must_use,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Serves `kontiki export` and `kontiki apply`. Every call requires the role `administrator`.
+    ///
+    /// A definition describes one topic, queue, binding or other object. It is a JSON object with one
+    /// member, whose name is the kind and whose value has the keys of that kind's table in the file of
+    /// `kontiki apply`: {"queue": {"name": "jobs", "settings": {"lease_ms": "1min"}}}.
+    #[derive(Debug, Clone)]
+    pub struct DefinitionsClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> DefinitionsClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> DefinitionsClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            DefinitionsClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Returns the definitions at one point in time, in an order that does not depend on history.
+        pub async fn export_definitions(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ExportDefinitionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ExportDefinitionsResponse>,
+            tonic::Status,
+        > {
+            let request = methods::export_definitions.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
+        }
+        /// Validates definitions, and returns the changes that make the cluster match them. It changes
+        /// nothing.
+        pub async fn plan_definitions(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PlanDefinitionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PlanDefinitionsResponse>,
+            tonic::Status,
+        > {
+            let request = methods::plan_definitions.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
+        }
+        /// Makes one change of a plan. It succeeds if the object already matches.
+        pub async fn apply_definition(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ApplyDefinitionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ApplyDefinitionResponse>,
+            tonic::Status,
+        > {
+            let request = methods::apply_definition.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
+        }
+    }
+    #[doc(hidden)]
+    #[allow(non_upper_case_globals)]
+    pub mod methods {
+        use crate::unary::Method;
+        pub const export_definitions: Method<super::super::ExportDefinitionsRequest, super::super::ExportDefinitionsResponse> =
+            Method::new("/kontiki.v1.Definitions/ExportDefinitions");
+        pub const plan_definitions: Method<super::super::PlanDefinitionsRequest, super::super::PlanDefinitionsResponse> =
+            Method::new("/kontiki.v1.Definitions/PlanDefinitions");
+        pub const apply_definition: Method<super::super::ApplyDefinitionRequest, super::super::ApplyDefinitionResponse> =
+            Method::new("/kontiki.v1.Definitions/ApplyDefinition");
+    }
+}
+/// Generated server implementations.
+pub mod definitions_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+        clippy::double_must_use,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with DefinitionsServer.
+    pub trait Definitions: std::marker::Send + std::marker::Sync + 'static {
+        /// Returns the definitions at one point in time, in an order that does not depend on history.
+        fn export_definitions(
+            &self,
+            request: tonic::Request<super::ExportDefinitionsRequest>,
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<super::ExportDefinitionsResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
+        /// Validates definitions, and returns the changes that make the cluster match them. It changes
+        /// nothing.
+        fn plan_definitions(
+            &self,
+            request: tonic::Request<super::PlanDefinitionsRequest>,
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<super::PlanDefinitionsResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
+        /// Makes one change of a plan. It succeeds if the object already matches.
+        fn apply_definition(
+            &self,
+            request: tonic::Request<super::ApplyDefinitionRequest>,
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<super::ApplyDefinitionResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
+    }
+    /// Serves `kontiki export` and `kontiki apply`. Every call requires the role `administrator`.
+    ///
+    /// A definition describes one topic, queue, binding or other object. It is a JSON object with one
+    /// member, whose name is the kind and whose value has the keys of that kind's table in the file of
+    /// `kontiki apply`: {"queue": {"name": "jobs", "settings": {"lease_ms": "1min"}}}.
+    #[derive(Debug)]
+    pub struct DefinitionsServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> DefinitionsServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for DefinitionsServer<T>
+    where
+        T: Definitions,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            use crate::unary::{decode, erased_response, typed_request};
+            let server = crate::unary::Server {
+                inner: &self.inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
+            match req.uri().path() {
+                "/kontiki.v1.Definitions/ExportDefinitions" => {
+                    server.serve(req, decode::<super::ExportDefinitionsRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Definitions>::export_definitions(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
+                }
+                "/kontiki.v1.Definitions/PlanDefinitions" => {
+                    server.serve(req, decode::<super::PlanDefinitionsRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Definitions>::plan_definitions(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
+                }
+                "/kontiki.v1.Definitions/ApplyDefinition" => {
+                    server.serve(req, decode::<super::ApplyDefinitionRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Definitions>::apply_definition(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for DefinitionsServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "kontiki.v1.Definitions";
+    impl<T> tonic::server::NamedService for DefinitionsServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 /// The leader of a shard, as known to the responding node.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LeaderHint {
@@ -1222,7 +1756,7 @@ pub struct PartitionRecords {
     pub topic: ::prost::alloc::string::String,
     #[prost(uint32, tag = "2")]
     pub partition: u32,
-    #[prost(oneof = "partition_records::Data", tags = "3, 4")]
+    #[prost(oneof = "partition_records::Data", tags = "3, 4, 5")]
     pub data: ::core::option::Option<partition_records::Data>,
 }
 /// Nested message and enum types in `PartitionRecords`.
@@ -1237,6 +1771,13 @@ pub mod partition_records {
         /// idempotence.
         #[prost(bytes, tag = "4")]
         Batch(::prost::bytes::Bytes),
+        /// Plain records whose partitions the node chooses as Kafka's Java client does: by the murmur2
+        /// hash of the key. Records without a key go to one partition, which varies between requests.
+        /// Each partition gets one batch, which keeps the order of its records. `partition` and
+        /// `producer` must not be set. The whole request fails if the topic does not exist or the caller
+        /// may not write to it.
+        #[prost(message, tag = "5")]
+        RecordsByKey(super::RecordSet),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1279,6 +1820,12 @@ pub struct ProduceResult {
     pub duplicate: bool,
     #[prost(enumeration = "Durability", tag = "9")]
     pub durability: i32,
+    /// With error code 106: the `base_sequence` that the partition expects next.
+    #[prost(uint32, optional, tag = "10")]
+    pub expected_sequence: ::core::option::Option<u32>,
+    /// For `records_by_key`: the indexes of the records in this batch, in ascending order.
+    #[prost(uint32, repeated, tag = "11")]
+    pub record_indexes: ::prost::alloc::vec::Vec<u32>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ProduceResponse {
@@ -1296,8 +1843,7 @@ pub struct FetchPartition {
     #[prost(uint32, tag = "2")]
     pub partition: u32,
     /// First offset to fetch. An offset below the log start or above the high watermark fails with
-    /// NOT_FOUND (code 1012). The result then has `log_start_offset`, unless the partition's leader
-    /// runs an older release.
+    /// NOT_FOUND (code 1012). The result then has `log_start_offset`.
     #[prost(uint64, tag = "3")]
     pub offset: u64,
     /// Maximum bytes from this partition; 0 means 1 MiB. At least one batch is always returned.
@@ -1323,6 +1869,12 @@ pub struct FetchRequest {
     pub format: i32,
     #[prost(enumeration = "Routing", tag = "6")]
     pub routing: i32,
+    /// Isolation level; see `Log`.
+    #[prost(enumeration = "IsolationLevel", tag = "7")]
+    pub isolation: i32,
+    /// Converts or decodes the returned values.
+    #[prost(message, optional, tag = "8")]
+    pub conversion: ::core::option::Option<Conversion>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FetchedPartition {
@@ -1360,6 +1912,12 @@ pub struct FetchStreamRequest {
     /// Format of the fetched records. Set it only in the stream's first message.
     #[prost(enumeration = "RecordFormat", tag = "4")]
     pub format: i32,
+    /// Isolation level; see `Log`. Set it only in the stream's first message.
+    #[prost(enumeration = "IsolationLevel", tag = "5")]
+    pub isolation: i32,
+    /// Converts or decodes the returned values. Set it only in the stream's first message.
+    #[prost(message, optional, tag = "6")]
+    pub conversion: ::core::option::Option<Conversion>,
     #[prost(oneof = "fetch_stream_request::Request", tags = "1, 2, 3")]
     pub request: ::core::option::Option<fetch_stream_request::Request>,
 }
@@ -1411,6 +1969,9 @@ pub struct ListOffsetsRequest {
     pub queries: ::prost::alloc::vec::Vec<list_offsets_request::Query>,
     #[prost(enumeration = "Routing", tag = "2")]
     pub routing: i32,
+    /// Isolation level; see `Log`.
+    #[prost(enumeration = "IsolationLevel", tag = "3")]
+    pub isolation: i32,
 }
 /// Nested message and enum types in `ListOffsetsRequest`.
 pub mod list_offsets_request {
@@ -1420,6 +1981,12 @@ pub mod list_offsets_request {
         pub topic: ::prost::alloc::string::String,
         #[prost(uint32, tag = "2")]
         pub partition: u32,
+        /// If not 0, replaces `at`: the offset from which a reader gets this many records below
+        /// `before_offset`, or the log start offset if there are fewer.
+        #[prost(uint64, tag = "6")]
+        pub last_records: u64,
+        #[prost(uint64, tag = "7")]
+        pub before_offset: u64,
         #[prost(oneof = "query::At", tags = "3, 4, 5")]
         pub at: ::core::option::Option<query::At>,
     }
@@ -1521,7 +2088,6 @@ pub mod delete_records_response {
         pub log_start_offset: u64,
     }
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SkipDamagedRequest {
     /// The name of a topic, queue or event store.
@@ -1534,7 +2100,6 @@ pub struct SkipDamagedRequest {
     #[prost(uint64, tag = "3")]
     pub offset: u64,
 }
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SkipDamagedResponse {
     /// The first offset of the batch.
@@ -1615,9 +2180,7 @@ pub struct MetadataResponse {
     pub more: bool,
 }
 /// Asks a read for converted or decoded values; see `Schemas`. If present, even if empty, it takes
-/// precedence over all three metadata keys. Nodes that predate it return the stored values, so also
-/// send the metadata unless all nodes know it.
-#[non_exhaustive]
+/// precedence over all three metadata keys.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Conversion {
     /// The subject whose converters apply. Empty: values are not converted.
@@ -1803,7 +2366,6 @@ impl RecordFormat {
     }
 }
 /// Determines which records of Kafka transactions a read returns; see `Log`.
-#[non_exhaustive]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum IsolationLevel {
@@ -1867,10 +2429,9 @@ pub mod log_client {
     /// `read_uncommitted` returns the log as stored, including open and aborted transactions. Markers
     /// are returned only with RECORD_FORMAT_BATCHES.
     ///
-    /// Any other value fails with INVALID. Releases without transactions ignore the metadata.
+    /// Any other value fails with INVALID.
     ///
-    /// The request field `isolation` selects the same levels, and takes precedence if it is set. Nodes
-    /// that predate the field ignore it, so also send the metadata unless all nodes know the field.
+    /// The request field `isolation` selects the same levels, and takes precedence if it is set.
     #[derive(Debug, Clone)]
     pub struct LogClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -2074,6 +2635,19 @@ pub mod log_client {
             let request = methods::delete_records.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
+        /// Gives up a record batch of a topic, queue or event store of which no replica has an intact
+        /// copy. Fails with CONFLICT if the batch is readable, and with UNAVAILABLE if a replica that may
+        /// have a copy does not respond.
+        pub async fn skip_damaged(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SkipDamagedRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SkipDamagedResponse>,
+            tonic::Status,
+        > {
+            let request = methods::skip_damaged.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
+        }
     }
     #[doc(hidden)]
     #[allow(non_upper_case_globals)]
@@ -2091,6 +2665,8 @@ pub mod log_client {
             Method::new("/kontiki.v1.Log/InitProducer");
         pub const delete_records: Method<super::super::DeleteRecordsRequest, super::super::DeleteRecordsResponse> =
             Method::new("/kontiki.v1.Log/DeleteRecords");
+        pub const skip_damaged: Method<super::super::SkipDamagedRequest, super::super::SkipDamagedResponse> =
+            Method::new("/kontiki.v1.Log/SkipDamaged");
     }
 }
 /// Generated server implementations.
@@ -2105,23 +2681,22 @@ pub mod log_server {
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with LogServer.
-    #[async_trait]
     pub trait Log: std::marker::Send + std::marker::Sync + 'static {
         /// Returns nodes, topics, partitions and their leaders, so that a client can connect to leaders
         /// directly. See `pages` for pagination.
-        async fn metadata(
+        fn metadata(
             &self,
             request: tonic::Request<super::MetadataRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::MetadataResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Appends records to one or more partitions. Partitions succeed or fail individually: check every
         /// result. Each result is for one batch, which is stored atomically.
-        async fn produce(
+        fn produce(
             &self,
             request: tonic::Request<super::ProduceRequest>,
-        ) -> std::result::Result<tonic::Response<super::ProduceResponse>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::ProduceResponse>, tonic::Status>> + std::marker::Send;
         /// Server streaming response type for the ProduceStream method.
         type ProduceStreamStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::ProduceResponse, tonic::Status>,
@@ -2133,13 +2708,13 @@ pub mod log_server {
         /// are appended in that order. The node stops reading while 1,024 requests are in flight. An
         /// idempotent producer should have at most five batches per partition in flight; see
         /// `ProducerSequence`.
-        async fn produce_stream(
+        fn produce_stream(
             &self,
             request: tonic::Request<tonic::Streaming<super::ProduceRequest>>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<Self::ProduceStreamStream>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Reads records from one or more partitions, waiting up to `max_wait_ms` for `min_bytes`.
         /// Only records below the high watermark (stored durably by a quorum) are returned.
         ///
@@ -2149,10 +2724,10 @@ pub mod log_server {
         /// single record (or batch) above the limit is returned alone: to receive it, raise the limit of
         /// the gRPC library (`max_receive_message_length`, `maxInboundMessageSize`, `MaxCallRecvMsgSize`
         /// ...); to skip it, continue at the next offset.
-        async fn fetch(
+        fn fetch(
             &self,
             request: tonic::Request<super::FetchRequest>,
-        ) -> std::result::Result<tonic::Response<super::FetchResponse>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::FetchResponse>, tonic::Status>> + std::marker::Send;
         /// Server streaming response type for the FetchStream method.
         type FetchStreamStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::FetchStreamResponse, tonic::Status>,
@@ -2164,38 +2739,48 @@ pub mod log_server {
         /// left). Closing the request side ends the stream. Responses have the same size limit as in
         /// `Fetch`, so one read may be split into several responses, of which the last reports the credit
         /// used.
-        async fn fetch_stream(
+        fn fetch_stream(
             &self,
             request: tonic::Request<tonic::Streaming<super::FetchStreamRequest>>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<Self::FetchStreamStream>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Finds offsets: the earliest, the latest (the high watermark), or by timestamp.
-        async fn list_offsets(
+        fn list_offsets(
             &self,
             request: tonic::Request<super::ListOffsetsRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::ListOffsetsResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Allocates a producer id and epoch for idempotent producing. Given an existing id, increments
         /// its epoch, which fences the previous producer.
-        async fn init_producer(
+        fn init_producer(
             &self,
             request: tonic::Request<super::InitProducerRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::InitProducerResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Deletes all records of a partition below an offset.
-        async fn delete_records(
+        fn delete_records(
             &self,
             request: tonic::Request<super::DeleteRecordsRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::DeleteRecordsResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
+        /// Gives up a record batch of a topic, queue or event store of which no replica has an intact
+        /// copy. Fails with CONFLICT if the batch is readable, and with UNAVAILABLE if a replica that may
+        /// have a copy does not respond.
+        fn skip_damaged(
+            &self,
+            request: tonic::Request<super::SkipDamagedRequest>,
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<super::SkipDamagedResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
     }
     /// Produces and fetches records, and looks up offsets.
     ///
@@ -2218,10 +2803,9 @@ pub mod log_server {
     /// `read_uncommitted` returns the log as stored, including open and aborted transactions. Markers
     /// are returned only with RECORD_FORMAT_BATCHES.
     ///
-    /// Any other value fails with INVALID. Releases without transactions ignore the metadata.
+    /// Any other value fails with INVALID.
     ///
-    /// The request field `isolation` selects the same levels, and takes precedence if it is set. Nodes
-    /// that predate the field ignore it, so also send the metadata unless all nodes know the field.
+    /// The request field `isolation` selects the same levels, and takes precedence if it is set.
     #[derive(Debug)]
     pub struct LogServer<T> {
         inner: Arc<T>,
@@ -2448,6 +3032,14 @@ pub mod log_server {
                         })
                     })
                 }
+                "/kontiki.v1.Log/SkipDamaged" => {
+                    server.serve(req, decode::<super::SkipDamagedRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Log>::skip_damaged(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
+                }
                 _ => {
                     Box::pin(async move {
                         let mut response = http::Response::new(
@@ -2488,18 +3080,15 @@ pub mod log_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateStoreRequest {
     /// Topic name.
     #[prost(string, tag = "1")]
     pub store: ::prost::alloc::string::String,
 }
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateStoreResponse {}
 /// An event to append.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NewEvent {
     /// Stream name: 1 to 512 bytes without control characters. Names that start with "$" are reserved.
@@ -2526,7 +3115,6 @@ pub struct NewEvent {
     pub tags: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// A stored event.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Event {
     /// The stream that the event belongs to.
@@ -2570,7 +3158,6 @@ pub struct Event {
     pub removal: u64,
 }
 /// A condition on one stream, which the append need not write to.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StreamCondition {
     /// Stream name.
@@ -2583,7 +3170,6 @@ pub struct StreamCondition {
 /// Nested message and enum types in `StreamCondition`.
 pub mod stream_condition {
     /// Absent: any state, except a tombstoned stream.
-    #[non_exhaustive]
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Expected {
         /// The stream has no events, or is soft-deleted. Must be true.
@@ -2601,7 +3187,6 @@ pub mod stream_condition {
     }
 }
 /// Selects the events that match any of the items.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TagQuery {
     /// 1 to 16 items.
@@ -2610,7 +3195,6 @@ pub struct TagQuery {
 }
 /// Nested message and enum types in `TagQuery`.
 pub mod tag_query {
-    #[non_exhaustive]
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Item {
         /// The event must have all of these tags; 1 to 16.
@@ -2622,7 +3206,6 @@ pub mod tag_query {
     }
 }
 /// Holds if no event after a position matches a query. Deleted and truncated events do not count.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TagCondition {
     /// The events that must not exist.
@@ -2633,7 +3216,6 @@ pub struct TagCondition {
     #[prost(uint64, tag = "2")]
     pub after: u64,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AppendRequest {
     /// Store name.
@@ -2650,7 +3232,6 @@ pub struct AppendRequest {
     #[prost(message, optional, tag = "4")]
     pub tag_condition: ::core::option::Option<TagCondition>,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AppendResponse {
     /// The position of the last event.
@@ -2665,7 +3246,6 @@ pub struct AppendResponse {
     pub duplicate: bool,
 }
 /// The last event that an append wrote to a stream.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StreamRevision {
     /// Stream name.
@@ -2675,14 +3255,12 @@ pub struct StreamRevision {
     #[prost(uint64, tag = "2")]
     pub revision: u64,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AppendBatchRequest {
     /// 1 to 1,000 appends.
     #[prost(message, repeated, tag = "1")]
     pub appends: ::prost::alloc::vec::Vec<AppendRequest>,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AppendBatchResponse {
     /// One for each append, in order.
@@ -2690,7 +3268,6 @@ pub struct AppendBatchResponse {
     pub results: ::prost::alloc::vec::Vec<AppendResult>,
 }
 /// The result of one append. Either `appended` or `error` is set.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AppendResult {
     /// Set if the events are stored.
@@ -2704,7 +3281,6 @@ pub struct AppendResult {
     pub conflicts: ::prost::alloc::vec::Vec<AppendConflict>,
 }
 /// A condition that does not hold.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AppendConflict {
     /// The stream condition; absent if the tag condition failed.
@@ -2718,7 +3294,6 @@ pub struct AppendConflict {
     pub position: u64,
 }
 /// Selects texts. With no field set, it selects all; otherwise those that match any field.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TextMatch {
     /// Whole values, at most 256.
@@ -2733,7 +3308,6 @@ pub struct TextMatch {
     pub regex: ::prost::alloc::string::String,
 }
 /// Selects events by stream and type. An event must match both.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EventFilter {
     /// The stream names.
@@ -2747,7 +3321,6 @@ pub struct EventFilter {
     pub include_system: bool,
 }
 /// The events to read. A cursor is a revision if `stream` is set, and otherwise a position.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct EventSelection {
     /// Store name.
@@ -2774,7 +3347,6 @@ pub struct EventSelection {
 pub mod event_selection {
     /// Absent: the whole store. It includes deleted and truncated events until they are removed in the
     /// background.
-    #[non_exhaustive]
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Source {
         /// One stream. Fails with CONFLICT (code 1132) if it is tombstoned.
@@ -2785,7 +3357,6 @@ pub mod event_selection {
         Tags(super::TagQuery),
     }
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReadEventsRequest {
     /// The events to read.
@@ -2813,7 +3384,6 @@ pub struct ReadEventsRequest {
     #[prost(message, optional, tag = "8")]
     pub conversion: ::core::option::Option<Conversion>,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReadEventsResponse {
     /// The events, in the direction of the read.
@@ -2833,7 +3403,6 @@ pub struct ReadEventsResponse {
     #[prost(uint64, tag = "5")]
     pub removals: u64,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SubscribeEventsRequest {
     /// The events to receive.
@@ -2851,7 +3420,6 @@ pub struct SubscribeEventsRequest {
 }
 /// The first response is sent at once. Later ones are sent when `next` advances, and at least every
 /// 10 seconds.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SubscribeEventsResponse {
     /// The next events, in order. May be empty.
@@ -2873,7 +3441,6 @@ pub struct SubscribeEventsResponse {
     pub missed: bool,
 }
 /// The state of a stream.
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StreamDescription {
     /// Whether the stream exists.
@@ -2895,7 +3462,6 @@ pub struct StreamDescription {
     #[prost(uint64, tag = "6")]
     pub truncate_before: u64,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DescribeStreamRequest {
     /// Store name.
@@ -2905,7 +3471,6 @@ pub struct DescribeStreamRequest {
     #[prost(string, tag = "2")]
     pub stream: ::prost::alloc::string::String,
 }
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DescribeStreamResponse {
     /// The stream's state.
@@ -2915,7 +3480,6 @@ pub struct DescribeStreamResponse {
 /// Absent limits are not changed. Events that exceed a limit are hidden from stream reads at once,
 /// and removed in the background. Raising `count_max` or `age_ms_max` shows those that are not
 /// removed yet again.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AlterStreamRequest {
     /// Store name.
@@ -2934,10 +3498,8 @@ pub struct AlterStreamRequest {
     #[prost(uint64, optional, tag = "5")]
     pub truncate_before: ::core::option::Option<u64>,
 }
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AlterStreamResponse {}
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteStreamRequest {
     /// Store name.
@@ -2950,14 +3512,12 @@ pub struct DeleteStreamRequest {
     #[prost(bool, tag = "3")]
     pub tombstone: bool,
 }
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteStreamResponse {
     /// The position of the event that records the deletion.
     #[prost(uint64, tag = "1")]
     pub position: u64,
 }
-#[non_exhaustive]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum StreamStatus {
@@ -3220,39 +3780,38 @@ pub mod events_server {
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with EventsServer.
-    #[async_trait]
     pub trait Events: std::marker::Send + std::marker::Sync + 'static {
         /// Creates a store. Succeeds if it exists.
-        async fn create_store(
+        fn create_store(
             &self,
             request: tonic::Request<super::CreateStoreRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::CreateStoreResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Appends events atomically, if all conditions hold. Otherwise it fails with CONFLICT (code 1130),
         /// and the message has the expected and actual values. If all events have ids, a retry is safe
         /// after any error.
-        async fn append(
+        fn append(
             &self,
             request: tonic::Request<super::AppendRequest>,
-        ) -> std::result::Result<tonic::Response<super::AppendResponse>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::AppendResponse>, tonic::Status>> + std::marker::Send;
         /// Performs independent appends in order. Each has its own result, with conflicts as fields.
-        async fn append_batch(
+        fn append_batch(
             &self,
             request: tonic::Request<super::AppendBatchRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::AppendBatchResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Returns one page of events. It includes every append that was acknowledged before the call.
-        async fn read(
+        fn read(
             &self,
             request: tonic::Request<super::ReadEventsRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::ReadEventsResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Server streaming response type for the Subscribe method.
         type SubscribeStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::SubscribeEventsResponse, tonic::Status>,
@@ -3261,34 +3820,34 @@ pub mod events_server {
             + 'static;
         /// Returns stored events, then new ones as they are appended. A slow client is slowed down, never
         /// dropped. After an error, subscribe again with the last `next` and `live_from`.
-        async fn subscribe(
+        fn subscribe(
             &self,
             request: tonic::Request<super::SubscribeEventsRequest>,
-        ) -> std::result::Result<tonic::Response<Self::SubscribeStream>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<Self::SubscribeStream>, tonic::Status>> + std::marker::Send;
         /// Returns a stream's last revision and limits. A stream that does not exist is not an error.
-        async fn describe_stream(
+        fn describe_stream(
             &self,
             request: tonic::Request<super::DescribeStreamRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::DescribeStreamResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Changes the limits of a stream, which need not exist yet.
-        async fn alter_stream(
+        fn alter_stream(
             &self,
             request: tonic::Request<super::AlterStreamRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::AlterStreamResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Deletes a stream's events.
-        async fn delete_stream(
+        fn delete_stream(
             &self,
             request: tonic::Request<super::DeleteStreamRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::DeleteStreamResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
     }
     /// Appends and reads the events of an event store. Any node can handle any call.
     ///
@@ -3582,6 +4141,9 @@ pub struct SubscribeRequest {
     /// are committed twice per second (`broker.subscribe.commit_ms`) and when the stream ends.
     #[prost(message, repeated, tag = "3")]
     pub acknowledged: ::prost::alloc::vec::Vec<SubscriptionPosition>,
+    /// Converts or decodes the returned values. Set it only in the stream's first message.
+    #[prost(message, optional, tag = "4")]
+    pub conversion: ::core::option::Option<Conversion>,
 }
 /// Nested message and enum types in `SubscribeRequest`.
 pub mod subscribe_request {
@@ -3979,7 +4541,6 @@ pub mod pub_sub_server {
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with PubSubServer.
-    #[async_trait]
     pub trait PubSub: std::marker::Send + std::marker::Sync + 'static {
         /// Server streaming response type for the Subscribe method.
         type SubscribeStream: tonic::codegen::tokio_stream::Stream<
@@ -3988,36 +4549,36 @@ pub mod pub_sub_server {
             + std::marker::Send
             + 'static;
         /// Opens a subscription. The first responses carry its start position in each partition.
-        async fn subscribe(
+        fn subscribe(
             &self,
             request: tonic::Request<tonic::Streaming<super::SubscribeRequest>>,
-        ) -> std::result::Result<tonic::Response<Self::SubscribeStream>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<Self::SubscribeStream>, tonic::Status>> + std::marker::Send;
         /// Creates a durable subscription. It receives all records written to matching topics after the
         /// call returns, even while no consumer is attached, subject to the topics' retention.
-        async fn create_subscription(
+        fn create_subscription(
             &self,
             request: tonic::Request<super::CreateSubscriptionRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::CreateSubscriptionResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Deletes a durable subscription and its positions. An attached consumer is notified.
-        async fn delete_subscription(
+        fn delete_subscription(
             &self,
             request: tonic::Request<super::DeleteSubscriptionRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::DeleteSubscriptionResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Lists durable subscriptions, with pagination, and the active subscriptions of all responding
         /// nodes.
-        async fn list_subscriptions(
+        fn list_subscriptions(
             &self,
             request: tonic::Request<super::ListSubscriptionsRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::ListSubscriptionsResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
     }
     /// Subscriptions deliver the records of all topics whose names match a pattern, with an optional
     /// content filter. The filter is evaluated on the node that stores the records, so non-matching
@@ -4247,8 +4808,7 @@ pub mod pub_sub_server {
 /// but not those being transferred to another queue; -1: unlimited (the
 /// default).
 /// bytes_max           Maximum total size of stored messages (key, headers and body); -1:
-/// unlimited (the default). Below feature level 8, whole batches are counted
-/// and dropped.
+/// unlimited (the default).
 /// limit_scope         stored (the default) | ready: as in RabbitMQ, bytes_max counts only bodies,
 /// and neither limit counts messages that are leased or that a waiting
 /// consumer can take.
@@ -4337,9 +4897,9 @@ pub mod pub_sub_server {
 /// track_ms            Records each message's history for Tracking.FindMessage, and keeps it this
 /// long after the message has left the queue; 1 s to 30 days. A change also
 /// applies to existing history. 0: off (the default), which deletes all
-/// history. Needs feature level 8.
+/// history.
 /// retroactive_delay   true: lowering delay_ms of a FIFO queue also applies to stored messages.
-/// Default false. Needs feature level 8.
+/// Default false.
 /// consumer_timeout_ms A consumer without a stream or leased messages is removed after this long
 /// without a request; 100 ms to 7 days. Default 30,000.
 /// single_active_consumer
@@ -4364,8 +4924,8 @@ pub mod pub_sub_server {
 /// half_open_probes messages are delivered: delivery resumes once that many
 /// are acknowledged, and pauses again at the first failure. Defaults: 0
 /// (disabled), 60,000, 20, 30,000 and 5.
-/// From feature level 9 on, consumers are stored with the queue. A new leader closes the breaker
-/// and restarts the timers. Consumers have at least 10 s to reconnect before it deletes a queue.
+/// Consumers are stored with the queue. A new leader closes the breaker and restarts the timers.
+/// Consumers have at least 10 s to reconnect before it deletes a queue.
 /// message_bytes_max, durability
 /// Same as for topics.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -4486,6 +5046,24 @@ pub struct DescribeQueueResponse {
     /// State of the circuit breaker.
     #[prost(enumeration = "BreakerState", tag = "22")]
     pub breaker: i32,
+    /// The messages that count toward length_max, and the bytes that count toward bytes_max.
+    #[prost(uint64, optional, tag = "23")]
+    pub counted_messages: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "24")]
+    pub counted_bytes: ::core::option::Option<u64>,
+    /// Expired messages that a grace period keeps after a restore. They are not delivered, and are in
+    /// no other count of messages.
+    #[prost(uint64, tag = "25")]
+    pub held: u64,
+    /// The owner that a file of definitions has given it. Empty if it has none, or if the caller is
+    /// not an administrator.
+    #[prost(string, tag = "26")]
+    pub owner: ::prost::alloc::string::String,
+    /// Dead letters that have no target, such as rejected messages of a queue without dead_letter.
+    /// They are not delivered, and are in no other count of messages. Peek, Redrive, DeleteMessages
+    /// and PurgeQueue reach them. Absent if the cluster drops them, because its upgrade is unfinished.
+    #[prost(uint64, optional, tag = "27")]
+    pub kept: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListQueuesRequest {
@@ -4534,6 +5112,10 @@ pub mod list_queues_response {
         pub moving: u64,
         #[prost(uint32, tag = "5")]
         pub consumers: u32,
+        #[prost(uint64, tag = "6")]
+        pub held: u64,
+        #[prost(uint64, tag = "7")]
+        pub kept: u64,
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4713,6 +5295,9 @@ pub struct ReceiveRequest {
     /// before consumers with a lower priority are served.
     #[prost(int32, tag = "6")]
     pub priority: i32,
+    /// Converts or decodes the returned values.
+    #[prost(message, optional, tag = "7")]
+    pub conversion: ::core::option::Option<Conversion>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReceiveAttemptRequest {
@@ -4771,7 +5356,7 @@ pub struct StreamingReceiveRequest {
     pub lease_ms: u64,
     /// Allows the server to send this many more messages. Outstanding credit is limited to 10,000. A
     /// stream also holds at most 10,000 leases. Those that end elsewhere, such as in a unit of work,
-    /// stop counting within 1 to 8 seconds (below feature level 11, only when they would expire).
+    /// stop counting within 1 to 8 seconds.
     #[prost(uint32, tag = "3")]
     pub credit: u32,
     /// Messages of this stream to settle. Every settlement gets a result; an invalid one does not end
@@ -4786,6 +5371,13 @@ pub struct StreamingReceiveRequest {
     /// First message only: the consumer priority, as in `ReceiveRequest`.
     #[prost(int32, tag = "6")]
     pub priority: i32,
+    /// Converts or decodes the returned values. Set it only in the stream's first message.
+    #[prost(message, optional, tag = "7")]
+    pub conversion: ::core::option::Option<Conversion>,
+    /// Takes back this much credit, or all that is left, before `credit` is added. The server confirms
+    /// it with `withdrawn_credit`; until then, messages for the earlier credit can still arrive.
+    #[prost(uint32, tag = "8")]
+    pub withdraw_credit: u32,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StreamingReceiveResponse {
@@ -4795,6 +5387,10 @@ pub struct StreamingReceiveResponse {
     /// Results of settlements, at most 1,000, in request order.
     #[prost(message, repeated, tag = "2")]
     pub results: ::prost::alloc::vec::Vec<settle_response::Result>,
+    /// Set once for each request with `withdraw_credit`, in request order: the credit that was taken
+    /// back. It is less than requested if earlier responses have used the rest.
+    #[prost(uint32, optional, tag = "3")]
+    pub withdrawn_credit: ::core::option::Option<u32>,
 }
 /// An action to apply to one leased message.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4890,7 +5486,7 @@ pub struct ReleaseRequest {
     #[prost(string, tag = "6")]
     pub error: ::prost::alloc::string::String,
     /// Do not count this delivery, because processing never started or was interrupted. Cannot be
-    /// combined with `failed`. Older nodes also refuse it with `delay_ms`.
+    /// combined with `failed`.
     #[prost(bool, tag = "7")]
     pub unattempted: bool,
 }
@@ -4952,6 +5548,9 @@ pub struct PeekRequest {
     /// Page size, 1 to 1,000; 0 means 10. The response size limit of `ReceiveRequest` also applies.
     #[prost(uint32, tag = "3")]
     pub max_messages: u32,
+    /// Converts or decodes the returned values.
+    #[prost(message, optional, tag = "4")]
+    pub conversion: ::core::option::Option<Conversion>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PeekResponse {
@@ -4996,6 +5595,8 @@ pub mod peek_response {
         Scheduled = 3,
         /// The message is being transferred to another queue.
         Moving = 4,
+        /// The message is a dead letter without a target. It stays until it is redriven or deleted.
+        Kept = 5,
     }
     impl Standing {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -5009,6 +5610,7 @@ pub mod peek_response {
                 Self::Leased => "STANDING_LEASED",
                 Self::Scheduled => "STANDING_SCHEDULED",
                 Self::Moving => "STANDING_MOVING",
+                Self::Kept => "STANDING_KEPT",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -5019,6 +5621,7 @@ pub mod peek_response {
                 "STANDING_LEASED" => Some(Self::Leased),
                 "STANDING_SCHEDULED" => Some(Self::Scheduled),
                 "STANDING_MOVING" => Some(Self::Moving),
+                "STANDING_KEPT" => Some(Self::Kept),
                 _ => None,
             }
         }
@@ -5345,7 +5948,7 @@ pub mod queue_client {
         }
         /// Removes all messages that are available or scheduled when the call arrives. Leased messages are
         /// kept, unless the queue has purge_scope=all.
-        /// From feature level 9 on, it also removes dead letters whose target is missing or full.
+        /// It also removes dead letters whose target is missing or full.
         pub async fn purge_queue(
             &mut self,
             request: impl tonic::IntoRequest<super::PurgeQueueRequest>,
@@ -5622,58 +6225,57 @@ pub mod queue_server {
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with QueueServer.
-    #[async_trait]
     pub trait Queue: std::marker::Send + std::marker::Sync + 'static {
         /// Creates a queue. When it returns, the queue can be used on any node.
-        async fn create_queue(
+        fn create_queue(
             &self,
             request: tonic::Request<super::CreateQueueRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::CreateQueueResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Changes a queue's settings. `fifo` cannot be changed, and `priority_max` can only be raised.
-        async fn alter_queue(
+        fn alter_queue(
             &self,
             request: tonic::Request<super::AlterQueueRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::AlterQueueResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Returns a queue's settings and statistics.
-        async fn describe_queue(
+        fn describe_queue(
             &self,
             request: tonic::Request<super::DescribeQueueRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::DescribeQueueResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Lists queues in name order, with pagination.
-        async fn list_queues(
+        fn list_queues(
             &self,
             request: tonic::Request<super::ListQueuesRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::ListQueuesResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Deletes a queue and its messages. The name can be reused immediately.
-        async fn delete_queue(
+        fn delete_queue(
             &self,
             request: tonic::Request<super::DeleteQueueRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::DeleteQueueResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Removes all messages that are available or scheduled when the call arrives. Leased messages are
         /// kept, unless the queue has purge_scope=all.
-        /// From feature level 9 on, it also removes dead letters whose target is missing or full.
-        async fn purge_queue(
+        /// It also removes dead letters whose target is missing or full.
+        fn purge_queue(
             &self,
             request: tonic::Request<super::PurgeQueueRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::PurgeQueueResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Server streaming response type for the Redrive method.
         type RedriveStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::RedriveProgress, tonic::Status>,
@@ -5684,51 +6286,51 @@ pub mod queue_server {
         /// source queues. Streams progress until it completes. Canceling the call cancels the redrive;
         /// messages already moved are not moved back. If the responding node fails, the redrive continues:
         /// see `ListRedrives`.
-        async fn redrive(
+        fn redrive(
             &self,
             request: tonic::Request<super::RedriveRequest>,
-        ) -> std::result::Result<tonic::Response<Self::RedriveStream>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<Self::RedriveStream>, tonic::Status>> + std::marker::Send;
         /// Starts a redrive in the background. It runs until it completes or is canceled, and survives
         /// node failures. Fails with CONFLICT (code 155) if the queue already has a running redrive.
-        async fn start_redrive(
+        fn start_redrive(
             &self,
             request: tonic::Request<super::RedriveRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::StartRedriveResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Lists the last ten redrives of a queue, newest first.
-        async fn list_redrives(
+        fn list_redrives(
             &self,
             request: tonic::Request<super::ListRedrivesRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::ListRedrivesResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Describes a redrive. Fails with NOT_FOUND (code 1023) if it does not exist or is no longer
         /// retained.
-        async fn describe_redrive(
+        fn describe_redrive(
             &self,
             request: tonic::Request<super::DescribeRedriveRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::DescribeRedriveResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Cancels a running redrive: its status becomes CANCELLING and then CANCELLED. Messages already
         /// moved are not moved back.
-        async fn cancel_redrive(
+        fn cancel_redrive(
             &self,
             request: tonic::Request<super::CancelRedriveRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::CancelRedriveResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Sends messages to one queue, atomically: all are stored or none. Returns when a quorum has them
         /// on disk.
-        async fn send(
+        fn send(
             &self,
             request: tonic::Request<super::SendRequest>,
-        ) -> std::result::Result<tonic::Response<super::SendResponse>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::SendResponse>, tonic::Status>> + std::marker::Send;
         /// Server streaming response type for the SendStream method.
         type SendStreamStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::SendStreamResponse, tonic::Status>,
@@ -5739,26 +6341,26 @@ pub mod queue_server {
         /// completion order (match them by `correlation_id`). Messages sent to one queue on one stream are
         /// stored in that order. The node stops reading while 1,024 requests or
         /// `grpc.stream_unanswered_messages_max` messages are in flight.
-        async fn send_stream(
+        fn send_stream(
             &self,
             request: tonic::Request<tonic::Streaming<super::SendRequest>>,
-        ) -> std::result::Result<tonic::Response<Self::SendStreamStream>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<Self::SendStreamStream>, tonic::Status>> + std::marker::Send;
         /// Receives messages, waiting up to `wait_ms` for the first one. A failed call leases nothing,
         /// except with UNKNOWN: the response may have been lost, and its messages are then redelivered
         /// only after their leases expire. The same is true after a lost connection, so prefer
         /// `ReceiveAttempt`. Each waiting call is one of the 4,096 that a connection can have at a time
         /// (the node's `grpc.streams_max`).
-        async fn receive(
+        fn receive(
             &self,
             request: tonic::Request<super::ReceiveRequest>,
-        ) -> std::result::Result<tonic::Response<super::ReceiveResponse>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::ReceiveResponse>, tonic::Status>> + std::marker::Send;
         /// Receive with an attempt id, which makes retries safe. A retry with the same id within five
         /// minutes returns the same messages and receipts, except those already settled or extended, and
         /// restarts their leases.
-        async fn receive_attempt(
+        fn receive_attempt(
             &self,
             request: tonic::Request<super::ReceiveAttemptRequest>,
-        ) -> std::result::Result<tonic::Response<super::ReceiveResponse>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::ReceiveResponse>, tonic::Status>> + std::marker::Send;
         /// Server streaming response type for the StreamingReceive method.
         type StreamingReceiveStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<
@@ -5773,41 +6375,41 @@ pub mod queue_server {
         /// failed if the client closed the stream, disconnected or sent an invalid request, but not if the
         /// node stops or cannot continue. Leases from `ReceiveAttempt` outlast a connection and a node,
         /// which suits long jobs better.
-        async fn streaming_receive(
+        fn streaming_receive(
             &self,
             request: tonic::Request<tonic::Streaming<super::StreamingReceiveRequest>>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<Self::StreamingReceiveStream>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// The next four calls each apply to at most 1,000 leased messages of one queue. Messages succeed
         /// or fail individually: check every result.
         ///
         /// Acknowledges messages, so that they are never redelivered.
-        async fn acknowledge(
+        fn acknowledge(
             &self,
             request: tonic::Request<super::AcknowledgeRequest>,
-        ) -> std::result::Result<tonic::Response<super::SettleResponse>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::SettleResponse>, tonic::Status>> + std::marker::Send;
         /// Releases messages for redelivery.
-        async fn release(
+        fn release(
             &self,
             request: tonic::Request<super::ReleaseRequest>,
-        ) -> std::result::Result<tonic::Response<super::SettleResponse>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::SettleResponse>, tonic::Status>> + std::marker::Send;
         /// Rejects messages: moves them to the dead-letter queue, or keeps them if there is none.
-        async fn reject(
+        fn reject(
             &self,
             request: tonic::Request<super::RejectRequest>,
-        ) -> std::result::Result<tonic::Response<super::SettleResponse>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::SettleResponse>, tonic::Status>> + std::marker::Send;
         /// Extends the leases of messages.
-        async fn extend(
+        fn extend(
             &self,
             request: tonic::Request<super::ExtendRequest>,
-        ) -> std::result::Result<tonic::Response<super::SettleResponse>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::SettleResponse>, tonic::Status>> + std::marker::Send;
         /// Returns messages without leasing them, oldest first, with pagination.
-        async fn peek(
+        fn peek(
             &self,
             request: tonic::Request<super::PeekRequest>,
-        ) -> std::result::Result<tonic::Response<super::PeekResponse>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::PeekResponse>, tonic::Status>> + std::marker::Send;
     }
     /// Queues deliver each message to one consumer at a time, until it is settled.
     ///
@@ -6326,8 +6928,7 @@ pub struct Binding {
     #[prost(message, repeated, tag = "6")]
     pub arguments: ::prost::alloc::vec::Vec<binding::Argument>,
     /// Routes only the messages that match this filter; at most 8 KiB. A message on which the filter
-    /// fails to evaluate does not match. A filter on an exchange-to-exchange binding requires feature
-    /// level 2.
+    /// fails to evaluate does not match.
     #[prost(message, optional, tag = "7")]
     pub filter: ::core::option::Option<ContentFilter>,
     /// Whether `queue` names a topic. Messages are then appended to the topic's first partition.
@@ -6828,67 +7429,66 @@ pub mod exchanges_server {
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with ExchangesServer.
-    #[async_trait]
     pub trait Exchanges: std::marker::Send + std::marker::Sync + 'static {
         /// Creates an exchange, which is usable on every node when the call returns. Succeeds without
         /// changes if an identical exchange exists; fails with EXISTS if its definition differs.
-        async fn create_exchange(
+        fn create_exchange(
             &self,
             request: tonic::Request<super::CreateExchangeRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::CreateExchangeResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Deletes an exchange and all bindings from and to it.
-        async fn delete_exchange(
+        fn delete_exchange(
             &self,
             request: tonic::Request<super::DeleteExchangeRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::DeleteExchangeResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Lists exchanges in name order, with pagination.
-        async fn list_exchanges(
+        fn list_exchanges(
             &self,
             request: tonic::Request<super::ListExchangesRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::ListExchangesResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Returns an exchange's definition and number of bindings.
-        async fn describe_exchange(
+        fn describe_exchange(
             &self,
             request: tonic::Request<super::DescribeExchangeRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::DescribeExchangeResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Binds a queue or another exchange to an exchange. The binding is in effect on every node when
         /// the call returns. Succeeds without changes if the binding exists. If bindings form a cycle, a
         /// message passes through each exchange once. Deleting a queue deletes its bindings.
-        async fn bind(
+        fn bind(
             &self,
             request: tonic::Request<super::BindRequest>,
-        ) -> std::result::Result<tonic::Response<super::BindResponse>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::BindResponse>, tonic::Status>> + std::marker::Send;
         /// Removes a binding.
-        async fn unbind(
+        fn unbind(
             &self,
             request: tonic::Request<super::UnbindRequest>,
-        ) -> std::result::Result<tonic::Response<super::UnbindResponse>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::UnbindResponse>, tonic::Status>> + std::marker::Send;
         /// Lists bindings in id order, with pagination.
-        async fn list_bindings(
+        fn list_bindings(
             &self,
             request: tonic::Request<super::ListBindingsRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::ListBindingsResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Publishes messages to one exchange. Returns when a quorum of each destination queue has the
         /// messages on disk. Messages succeed or fail individually: check every result.
-        async fn publish(
+        fn publish(
             &self,
             request: tonic::Request<super::PublishRequest>,
-        ) -> std::result::Result<tonic::Response<super::PublishResponse>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::PublishResponse>, tonic::Status>> + std::marker::Send;
         /// Server streaming response type for the PublishStream method.
         type PublishStreamStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::PublishStreamResponse, tonic::Status>,
@@ -6900,13 +7500,13 @@ pub mod exchanges_server {
         /// A failed request does not end the stream. The node stops reading while 1,024 requests,
         /// `grpc.stream_unanswered_messages_max` messages or `grpc.stream_unanswered_bytes_max` bytes are
         /// in flight.
-        async fn publish_stream(
+        fn publish_stream(
             &self,
             request: tonic::Request<tonic::Streaming<super::PublishRequest>>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<Self::PublishStreamStream>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
     }
     /// Exchanges route messages to queues. A message is published to an exchange with a routing key and
     /// headers, and is copied to every queue with a matching binding. A queue receives each message
@@ -7151,7 +7751,6 @@ pub mod exchanges_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateFeedRequest {
     /// The subscription: its name, topic pattern, filter and start.
@@ -7168,17 +7767,14 @@ pub struct CreateFeedRequest {
     #[prost(message, optional, tag = "4")]
     pub events: ::core::option::Option<EventFilter>,
 }
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateFeedResponse {}
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DescribeFeedRequest {
     /// Subscription name.
     #[prost(string, tag = "1")]
     pub subscription: ::prost::alloc::string::String,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DescribeFeedResponse {
     /// The topic pattern.
@@ -7190,11 +7786,10 @@ pub struct DescribeFeedResponse {
     /// One for each matching partition.
     #[prost(message, repeated, tag = "3")]
     pub partitions: ::prost::alloc::vec::Vec<FeedPartition>,
-    /// The user whose permissions limit what the feed copies. Empty: none. Older nodes omit it.
+    /// The user whose permissions limit what the feed copies. Empty: none, or release 0.3.0.
     #[prost(string, tag = "4")]
     pub owner: ::prost::alloc::string::String,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetFeedOwnerRequest {
     /// Subscription name.
@@ -7204,10 +7799,8 @@ pub struct SetFeedOwnerRequest {
     #[prost(string, tag = "2")]
     pub user: ::prost::alloc::string::String,
 }
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetFeedOwnerResponse {}
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SkipFeedRecordRequest {
     /// Subscription name.
@@ -7223,11 +7816,9 @@ pub struct SkipFeedRecordRequest {
     #[prost(uint64, tag = "4")]
     pub offset: u64,
 }
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SkipFeedRecordResponse {}
 /// The progress of a feed in one partition.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FeedPartition {
     /// Topic name.
@@ -7246,7 +7837,6 @@ pub struct FeedPartition {
     #[prost(string, tag = "5")]
     pub error: ::prost::alloc::string::String,
     /// Number of records between the two offsets, without transaction markers and aborted records.
-    /// Older nodes omit it.
     #[prost(uint64, optional, tag = "6")]
     pub lag: ::core::option::Option<u64>,
     /// Number of records that retention has deleted before the feed copied them, since its creation.
@@ -7366,6 +7956,31 @@ pub mod feeds_client {
             let request = methods::describe_feed.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
+        /// Omits the record at which a feed is paused because the queue refuses it as invalid or too
+        /// large. Fails with FAILED_PRECONDITION unless the feed is paused at exactly that record, so a
+        /// repeated call never skips another one. The record stays in its topic.
+        pub async fn skip_feed_record(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SkipFeedRecordRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SkipFeedRecordResponse>,
+            tonic::Status,
+        > {
+            let request = methods::skip_feed_record.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
+        }
+        /// Gives a feed another owner. The feed keeps its positions. Requires the role `administrator` and
+        /// feature level 12.
+        pub async fn set_feed_owner(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetFeedOwnerRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetFeedOwnerResponse>,
+            tonic::Status,
+        > {
+            let request = methods::set_feed_owner.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
+        }
     }
     #[doc(hidden)]
     #[allow(non_upper_case_globals)]
@@ -7375,6 +7990,10 @@ pub mod feeds_client {
             Method::new("/kontiki.v1.Feeds/CreateFeed");
         pub const describe_feed: Method<super::super::DescribeFeedRequest, super::super::DescribeFeedResponse> =
             Method::new("/kontiki.v1.Feeds/DescribeFeed");
+        pub const skip_feed_record: Method<super::super::SkipFeedRecordRequest, super::super::SkipFeedRecordResponse> =
+            Method::new("/kontiki.v1.Feeds/SkipFeedRecord");
+        pub const set_feed_owner: Method<super::super::SetFeedOwnerRequest, super::super::SetFeedOwnerResponse> =
+            Method::new("/kontiki.v1.Feeds/SetFeedOwner");
     }
 }
 /// Generated server implementations.
@@ -7389,24 +8008,42 @@ pub mod feeds_server {
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with FeedsServer.
-    #[async_trait]
     pub trait Feeds: std::marker::Send + std::marker::Sync + 'static {
         /// Creates a feed. The queue must exist.
-        async fn create_feed(
+        fn create_feed(
             &self,
             request: tonic::Request<super::CreateFeedRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::CreateFeedResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Returns a feed's definition and progress.
-        async fn describe_feed(
+        fn describe_feed(
             &self,
             request: tonic::Request<super::DescribeFeedRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::DescribeFeedResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
+        /// Omits the record at which a feed is paused because the queue refuses it as invalid or too
+        /// large. Fails with FAILED_PRECONDITION unless the feed is paused at exactly that record, so a
+        /// repeated call never skips another one. The record stays in its topic.
+        fn skip_feed_record(
+            &self,
+            request: tonic::Request<super::SkipFeedRecordRequest>,
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<super::SkipFeedRecordResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
+        /// Gives a feed another owner. The feed keeps its positions. Requires the role `administrator` and
+        /// feature level 12.
+        fn set_feed_owner(
+            &self,
+            request: tonic::Request<super::SetFeedOwnerRequest>,
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<super::SetFeedOwnerResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
     }
     /// A feed is a durable subscription whose consumer is the cluster: it copies each matching record to
     /// a queue exactly once, for competing consumers on any protocol. It pauses while the queue is full,
@@ -7517,6 +8154,22 @@ pub mod feeds_server {
                         })
                     })
                 }
+                "/kontiki.v1.Feeds/SkipFeedRecord" => {
+                    server.serve(req, decode::<super::SkipFeedRecordRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Feeds>::skip_feed_record(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
+                }
+                "/kontiki.v1.Feeds/SetFeedOwner" => {
+                    server.serve(req, decode::<super::SetFeedOwnerRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Feeds>::set_feed_owner(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
+                }
                 _ => {
                     Box::pin(async move {
                         let mut response = http::Response::new(
@@ -7557,7 +8210,6 @@ pub mod feeds_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ScanQueueRequest {
     #[prost(string, tag = "1")]
@@ -7579,7 +8231,6 @@ pub struct ScanQueueRequest {
     #[prost(message, optional, tag = "6")]
     pub conversion: ::core::option::Option<Conversion>,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ScanQueueResponse {
     /// The matching messages. There may be none although `more` is set.
@@ -7592,7 +8243,6 @@ pub struct ScanQueueResponse {
     #[prost(uint64, tag = "3")]
     pub filter_errors: u64,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SummarizeQueueRequest {
     #[prost(string, tag = "1")]
@@ -7604,7 +8254,6 @@ pub struct SummarizeQueueRequest {
     #[prost(string, tag = "3")]
     pub filter: ::prost::alloc::string::String,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SummarizeQueueResponse {
     /// The groups of the messages that this call examined, largest first; at most 100. Add up the
@@ -7625,7 +8274,6 @@ pub struct SummarizeQueueResponse {
     pub more: bool,
 }
 /// The messages that have the same reason and origin, in any delivery state.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MessageGroup {
     /// Why the messages were last dead-lettered: "rejected", "expired", "maxlen" or "delivery_limit".
@@ -7649,7 +8297,6 @@ pub struct MessageGroup {
     #[prost(string, tag = "6")]
     pub filter: ::prost::alloc::string::String,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteMessagesRequest {
     #[prost(string, tag = "1")]
@@ -7658,7 +8305,6 @@ pub struct DeleteMessagesRequest {
     #[prost(string, repeated, tag = "2")]
     pub message_ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteMessagesResponse {
     /// Number of messages that this call deleted.
@@ -7780,7 +8426,7 @@ pub mod inspection_client {
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Deletes available, scheduled and leased messages, and counts them in `purged_total`. Repeating
-        /// the call is safe. Requires feature level 8.
+        /// the call is safe.
         pub async fn delete_messages(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteMessagesRequest>,
@@ -7816,34 +8462,33 @@ pub mod inspection_server {
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with InspectionServer.
-    #[async_trait]
     pub trait Inspection: std::marker::Send + std::marker::Sync + 'static {
         /// Returns the messages that match a filter, oldest first. Like `Queue.Peek`, it converts or
         /// decodes bodies if the call asks for that. The filter sees the stored bodies.
-        async fn scan_queue(
+        fn scan_queue(
             &self,
             request: tonic::Request<super::ScanQueueRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::ScanQueueResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Counts messages by dead-letter reason and origin.
-        async fn summarize_queue(
+        fn summarize_queue(
             &self,
             request: tonic::Request<super::SummarizeQueueRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::SummarizeQueueResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Deletes available, scheduled and leased messages, and counts them in `purged_total`. Repeating
-        /// the call is safe. Requires feature level 8.
-        async fn delete_messages(
+        /// the call is safe.
+        fn delete_messages(
             &self,
             request: tonic::Request<super::DeleteMessagesRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::DeleteMessagesResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
     }
     /// Searches, summarizes and deletes the messages of a queue, typically dead letters.
     ///
@@ -8001,7 +8646,6 @@ pub mod inspection_server {
 }
 /// Makes a read wait until a projector has processed an event, so that a client sees the effect of
 /// its own append. If it has not in time, the read fails with UNAVAILABLE (code 1131).
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AfterPosition {
     /// The projector's consumer group.
@@ -8017,7 +8661,6 @@ pub struct AfterPosition {
     #[prost(uint32, tag = "4")]
     pub timeout_ms: u32,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetRecordsRequest {
     /// Topic name.
@@ -8027,7 +8670,7 @@ pub struct GetRecordsRequest {
     #[prost(bytes = "bytes", repeated, tag = "2")]
     pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
     /// The partition to look in. Absent: all partitions, of which the one that was written last wins,
-    /// also with a tombstone; below feature level 9, the one that Java's partitioner chooses.
+    /// also with a tombstone.
     #[prost(uint32, optional, tag = "3")]
     pub partition: ::core::option::Option<u32>,
     /// Wait for a projector first.
@@ -8037,7 +8680,6 @@ pub struct GetRecordsRequest {
     #[prost(message, optional, tag = "5")]
     pub conversion: ::core::option::Option<Conversion>,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetRecordsResponse {
     /// One for each key, in order. If they would exceed the size limit of a response, only those of
@@ -8046,7 +8688,6 @@ pub struct GetRecordsResponse {
     pub records: ::prost::alloc::vec::Vec<KeyedRecord>,
 }
 /// The newest record of a key.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct KeyedRecord {
     /// Absent if the key has no record, or its newest record is a tombstone.
@@ -8056,7 +8697,6 @@ pub struct KeyedRecord {
     #[prost(uint32, tag = "2")]
     pub partition: u32,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListRecordsRequest {
     /// Topic name.
@@ -8084,7 +8724,6 @@ pub struct ListRecordsRequest {
     #[prost(message, optional, tag = "8")]
     pub conversion: ::core::option::Option<Conversion>,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListRecordsResponse {
     /// The records, each with `record` set.
@@ -8225,26 +8864,25 @@ pub mod lookups_server {
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with LookupsServer.
-    #[async_trait]
     pub trait Lookups: std::marker::Send + std::marker::Sync + 'static {
         /// Returns the newest record of each key.
-        async fn get(
+        fn get(
             &self,
             request: tonic::Request<super::GetRecordsRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::GetRecordsResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Returns the newest records of a range of keys from all partitions, in byte order of the keys.
         /// Keys that agree in their first 1,024 bytes are in no particular order among themselves.
         /// A key is listed once for each partition in which it has a value.
-        async fn list(
+        fn list(
             &self,
             request: tonic::Request<super::ListRecordsRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::ListRecordsResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
     }
     /// Reads the newest record of each key in a compacted topic that has the setting `lookups=true`.
     /// Any node can handle any call. A read includes every write that was acknowledged before it, except
@@ -8437,7 +9075,7 @@ pub struct JoinGroupRequest {
 pub mod join_group_request {
     #[derive(Clone, PartialEq, ::prost::Message)]
     pub struct Member {
-        /// Group name, 1 to 32,767 bytes; at most 255 below feature level 9.
+        /// Group name, 1 to 32,767 bytes.
         #[prost(string, tag = "1")]
         pub group: ::prost::alloc::string::String,
         /// Names of the topics to subscribe to.
@@ -8619,6 +9257,9 @@ pub struct GroupLag {
     /// Append time of the oldest unconsumed record, in milliseconds since 1970.
     #[prost(int64, optional, tag = "8")]
     pub oldest_ms: ::core::option::Option<i64>,
+    /// Whether a link copied the offset from the source of a mirror.
+    #[prost(bool, optional, tag = "9")]
+    pub copied: ::core::option::Option<bool>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListGroupsRequest {
@@ -8847,7 +9488,8 @@ pub mod groups_client {
             req.extensions_mut().insert(GrpcMethod::new("kontiki.v1.Groups", "Join"));
             self.inner.streaming(req, path, codec).await
         }
-        /// Sets or deletes the committed offsets of a group that has no members.
+        /// Sets or deletes the committed offsets of a group. Fails with CONFLICT (code 1112) if the group
+        /// has members.
         pub async fn reset_offsets(
             &mut self,
             request: impl tonic::IntoRequest<super::ResetOffsetsRequest>,
@@ -8918,7 +9560,6 @@ pub mod groups_server {
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with GroupsServer.
-    #[async_trait]
     pub trait Groups: std::marker::Send + std::marker::Sync + 'static {
         /// Server streaming response type for the Join method.
         type JoinStream: tonic::codegen::tokio_stream::Stream<
@@ -8933,42 +9574,43 @@ pub mod groups_server {
         /// If the stream breaks, the client can keep its partitions by opening a new stream, to any node,
         /// with its member id, epoch and owned partitions. After a NOT_FOUND or FENCED error the client
         /// has lost all its partitions and must rejoin with epoch 0.
-        async fn join(
+        fn join(
             &self,
             request: tonic::Request<tonic::Streaming<super::JoinGroupRequest>>,
-        ) -> std::result::Result<tonic::Response<Self::JoinStream>, tonic::Status>;
-        /// Sets or deletes the committed offsets of a group that has no members.
-        async fn reset_offsets(
+        ) -> impl Future<Output = std::result::Result<tonic::Response<Self::JoinStream>, tonic::Status>> + std::marker::Send;
+        /// Sets or deletes the committed offsets of a group. Fails with CONFLICT (code 1112) if the group
+        /// has members.
+        fn reset_offsets(
             &self,
             request: tonic::Request<super::ResetOffsetsRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::ResetOffsetsResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Returns a group's state, members, committed offsets and lag.
-        async fn describe_group(
+        fn describe_group(
             &self,
             request: tonic::Request<super::DescribeGroupRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::DescribeGroupResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Lists groups in name order, with pagination.
-        async fn list_groups(
+        fn list_groups(
             &self,
             request: tonic::Request<super::ListGroupsRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::ListGroupsResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Deletes a group and its committed offsets. The group must have no members.
-        async fn delete_group(
+        fn delete_group(
             &self,
             request: tonic::Request<super::DeleteGroupRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::DeleteGroupResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
     }
     /// Consumer groups. The members of a group share the partitions of topics, so that each partition is
     /// read by one member, and commit their offsets to the group. This service handles assignment and
@@ -9180,7 +9822,6 @@ pub mod groups_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SyncMirrorRequest {
     #[prost(string, tag = "1")]
@@ -9201,7 +9842,6 @@ pub struct SyncMirrorRequest {
     #[prost(bool, tag = "5")]
     pub validate_only: bool,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SyncMirrorResponse {
     /// The configs that were not copied, each with the reason.
@@ -9211,7 +9851,6 @@ pub struct SyncMirrorResponse {
         ::prost::alloc::string::String,
     >,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListMirrorsRequest {
     /// Return only names that sort after this one.
@@ -9221,7 +9860,6 @@ pub struct ListMirrorsRequest {
     #[prost(bool, tag = "2")]
     pub deleted: bool,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListMirrorsResponse {
     /// At most 10,000.
@@ -9234,7 +9872,6 @@ pub struct ListMirrorsResponse {
     #[prost(int64, tag = "3")]
     pub time_ms: i64,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Mirror {
     #[prost(string, tag = "1")]
@@ -9254,7 +9891,6 @@ pub struct Mirror {
     pub deleted: bool,
 }
 /// The state of a source when its mirror was promoted.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MirrorCutover {
     /// The end offset of each partition; at most 10,000.
@@ -9264,7 +9900,6 @@ pub struct MirrorCutover {
     #[prost(uint32, tag = "2")]
     pub link: u32,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AppendMirrorRequest {
     #[prost(string, tag = "1")]
@@ -9295,7 +9930,6 @@ pub struct AppendMirrorRequest {
     pub caught_up: bool,
 }
 /// The state of the partition, whether or not the request changed it.
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AppendMirrorResponse {
     #[prost(uint64, tag = "1")]
@@ -9309,7 +9943,6 @@ pub struct AppendMirrorResponse {
     #[prost(uint64, tag = "4")]
     pub unsynced_ms: u64,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CopyOffsetsRequest {
     #[prost(string, tag = "1")]
@@ -9321,7 +9954,6 @@ pub struct CopyOffsetsRequest {
     #[prost(message, repeated, tag = "3")]
     pub offsets: ::prost::alloc::vec::Vec<CopiedOffset>,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CopiedOffset {
     #[prost(string, tag = "1")]
@@ -9334,25 +9966,403 @@ pub struct CopiedOffset {
     #[prost(string, tag = "4")]
     pub metadata: ::prost::alloc::string::String,
 }
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CopyOffsetsResponse {
     /// Whether an offset was lowered, so that it must be copied again.
     #[prost(bool, tag = "1")]
     pub lowered: bool,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PromoteMirrorRequest {
     #[prost(string, tag = "1")]
     pub topic: ::prost::alloc::string::String,
-    /// Stored with the promotion, from feature level 10.
+    /// Stored with the promotion.
     #[prost(message, optional, tag = "2")]
     pub cutover: ::core::option::Option<MirrorCutover>,
 }
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PromoteMirrorResponse {}
+/// Generated client implementations.
+pub mod mirrors_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+        clippy::double_must_use,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// A mirror is a topic that has the records of a Kafka topic at the same offsets. `kontiki link` uses
+    /// this service. Until its promotion, a mirror refuses all other writes (code 115), and deletes
+    /// records only when its source does. Any node can handle any call.
+    #[derive(Debug, Clone)]
+    pub struct MirrorsClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl<T> MirrorsClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> MirrorsClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            MirrorsClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Creates a mirror, or updates its partitions and configs. Fails with CONFLICT (code 116) if the
+        /// topic exists and is not a mirror of this source.
+        pub async fn sync_mirror(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SyncMirrorRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SyncMirrorResponse>,
+            tonic::Status,
+        > {
+            let request = methods::sync_mirror.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
+        }
+        /// Lists the mirrors that the caller may describe, also promoted ones, in name order.
+        pub async fn list_mirrors(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListMirrorsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListMirrorsResponse>,
+            tonic::Status,
+        > {
+            let request = methods::list_mirrors.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
+        }
+        /// Copies a range of a partition's offsets, if it begins at the mirror's log end.
+        pub async fn append_mirror(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AppendMirrorRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AppendMirrorResponse>,
+            tonic::Status,
+        > {
+            let request = methods::append_mirror.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
+        }
+        /// Copies committed offsets of a consumer group. An offset is kept if the group has committed it
+        /// in this cluster, or if it is a newer copy.
+        pub async fn copy_offsets(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CopyOffsetsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CopyOffsetsResponse>,
+            tonic::Status,
+        > {
+            let request = methods::copy_offsets.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
+        }
+        /// Makes a mirror an ordinary topic, and returns when all its partitions accept writes.
+        pub async fn promote_mirror(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PromoteMirrorRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PromoteMirrorResponse>,
+            tonic::Status,
+        > {
+            let request = methods::promote_mirror.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
+        }
+    }
+    #[doc(hidden)]
+    #[allow(non_upper_case_globals)]
+    pub mod methods {
+        use crate::unary::Method;
+        pub const sync_mirror: Method<super::super::SyncMirrorRequest, super::super::SyncMirrorResponse> =
+            Method::new("/kontiki.v1.Mirrors/SyncMirror");
+        pub const list_mirrors: Method<super::super::ListMirrorsRequest, super::super::ListMirrorsResponse> =
+            Method::new("/kontiki.v1.Mirrors/ListMirrors");
+        pub const append_mirror: Method<super::super::AppendMirrorRequest, super::super::AppendMirrorResponse> =
+            Method::new("/kontiki.v1.Mirrors/AppendMirror");
+        pub const copy_offsets: Method<super::super::CopyOffsetsRequest, super::super::CopyOffsetsResponse> =
+            Method::new("/kontiki.v1.Mirrors/CopyOffsets");
+        pub const promote_mirror: Method<super::super::PromoteMirrorRequest, super::super::PromoteMirrorResponse> =
+            Method::new("/kontiki.v1.Mirrors/PromoteMirror");
+    }
+}
+/// Generated server implementations.
+pub mod mirrors_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+        clippy::double_must_use,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with MirrorsServer.
+    pub trait Mirrors: std::marker::Send + std::marker::Sync + 'static {
+        /// Creates a mirror, or updates its partitions and configs. Fails with CONFLICT (code 116) if the
+        /// topic exists and is not a mirror of this source.
+        fn sync_mirror(
+            &self,
+            request: tonic::Request<super::SyncMirrorRequest>,
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<super::SyncMirrorResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
+        /// Lists the mirrors that the caller may describe, also promoted ones, in name order.
+        fn list_mirrors(
+            &self,
+            request: tonic::Request<super::ListMirrorsRequest>,
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<super::ListMirrorsResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
+        /// Copies a range of a partition's offsets, if it begins at the mirror's log end.
+        fn append_mirror(
+            &self,
+            request: tonic::Request<super::AppendMirrorRequest>,
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<super::AppendMirrorResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
+        /// Copies committed offsets of a consumer group. An offset is kept if the group has committed it
+        /// in this cluster, or if it is a newer copy.
+        fn copy_offsets(
+            &self,
+            request: tonic::Request<super::CopyOffsetsRequest>,
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<super::CopyOffsetsResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
+        /// Makes a mirror an ordinary topic, and returns when all its partitions accept writes.
+        fn promote_mirror(
+            &self,
+            request: tonic::Request<super::PromoteMirrorRequest>,
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<super::PromoteMirrorResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
+    }
+    /// A mirror is a topic that has the records of a Kafka topic at the same offsets. `kontiki link` uses
+    /// this service. Until its promotion, a mirror refuses all other writes (code 115), and deletes
+    /// records only when its source does. Any node can handle any call.
+    #[derive(Debug)]
+    pub struct MirrorsServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> MirrorsServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for MirrorsServer<T>
+    where
+        T: Mirrors,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            use crate::unary::{decode, erased_response, typed_request};
+            let server = crate::unary::Server {
+                inner: &self.inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            };
+            match req.uri().path() {
+                "/kontiki.v1.Mirrors/SyncMirror" => {
+                    server.serve(req, decode::<super::SyncMirrorRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Mirrors>::sync_mirror(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
+                }
+                "/kontiki.v1.Mirrors/ListMirrors" => {
+                    server.serve(req, decode::<super::ListMirrorsRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Mirrors>::list_mirrors(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
+                }
+                "/kontiki.v1.Mirrors/AppendMirror" => {
+                    server.serve(req, decode::<super::AppendMirrorRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Mirrors>::append_mirror(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
+                }
+                "/kontiki.v1.Mirrors/CopyOffsets" => {
+                    server.serve(req, decode::<super::CopyOffsetsRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Mirrors>::copy_offsets(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
+                }
+                "/kontiki.v1.Mirrors/PromoteMirror" => {
+                    server.serve(req, decode::<super::PromoteMirrorRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Mirrors>::promote_mirror(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for MirrorsServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "kontiki.v1.Mirrors";
+    impl<T> tonic::server::NamedService for MirrorsServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RequestRequest {
     #[prost(string, tag = "1")]
@@ -9543,7 +10553,6 @@ pub mod requests_server {
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with RequestsServer.
-    #[async_trait]
     pub trait Requests: std::marker::Send + std::marker::Sync + 'static {
         /// Sends a request to a queue and waits for the reply. Errors:
         ///
@@ -9551,16 +10560,16 @@ pub mod requests_server {
         /// UNKNOWN, code 1041     the request was sent but timed out, and may have been processed;
         /// UNKNOWN, code 1040     the node is stopping, or the request may or may not have been sent;
         /// THROTTLED              `broker.requests.waiting_max` callers are already waiting on the node.
-        async fn request(
+        fn request(
             &self,
             request: tonic::Request<super::RequestRequest>,
-        ) -> std::result::Result<tonic::Response<super::RequestResponse>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::RequestResponse>, tonic::Status>> + std::marker::Send;
         /// Replies to a request, through any node. Fails with NOT_FOUND (code 1042) if the caller is no
         /// longer waiting: it has timed out, disconnected, or already received a reply.
-        async fn reply(
+        fn reply(
             &self,
             request: tonic::Request<super::ReplyRequest>,
-        ) -> std::result::Result<tonic::Response<super::ReplyResponse>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::ReplyResponse>, tonic::Status>> + std::marker::Send;
     }
     /// Request/reply messaging. A request is a queue message: a consumer receives it, processes it,
     /// replies, and acknowledges it. The caller and the consumer may be connected to different nodes.
@@ -9709,7 +10718,6 @@ pub mod requests_server {
     }
 }
 /// A schema's definition.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Schema {
     #[prost(enumeration = "SchemaFormat", tag = "1")]
@@ -9729,7 +10737,6 @@ pub struct Schema {
     pub rule_set: ::prost::alloc::string::String,
 }
 /// Resolves a name in a schema to another registered schema.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SchemaReference {
     /// The Avro type name, the target of a JSON `$ref`, or the path of a Protobuf import.
@@ -9741,7 +10748,6 @@ pub struct SchemaReference {
     pub version: u32,
 }
 /// One version of a subject.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SchemaVersion {
     #[prost(string, tag = "1")]
@@ -9759,10 +10765,9 @@ pub struct SchemaVersion {
     #[prost(bool, tag = "5")]
     pub deleted: bool,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RegisterSchemaRequest {
-    /// 1 to 255 bytes. From feature level 9, ":.NAME:SUBJECT" is in a context with its own ids.
+    /// 1 to 255 bytes. ":.NAME:SUBJECT" is in a context with its own ids.
     #[prost(string, tag = "1")]
     pub subject: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "2")]
@@ -9780,13 +10785,11 @@ pub struct RegisterSchemaRequest {
     #[prost(uint32, tag = "6")]
     pub version: u32,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RegisterSchemaResponse {
     #[prost(message, optional, tag = "1")]
     pub version: ::core::option::Option<SchemaVersion>,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CheckSchemaRequest {
     #[prost(string, tag = "1")]
@@ -9797,14 +10800,12 @@ pub struct CheckSchemaRequest {
     #[prost(uint32, tag = "3")]
     pub version: u32,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CheckSchemaResponse {
     /// Each names a field and the reason. Empty: the schema is compatible.
     #[prost(string, repeated, tag = "1")]
     pub incompatibilities: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LookupSchemaRequest {
     #[prost(string, tag = "1")]
@@ -9818,20 +10819,17 @@ pub struct LookupSchemaRequest {
     #[prost(bool, tag = "4")]
     pub deleted: bool,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LookupSchemaResponse {
     #[prost(message, optional, tag = "1")]
     pub version: ::core::option::Option<SchemaVersion>,
 }
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetSchemaRequest {
     /// An id of the default context, or else of the only context that has had it.
     #[prost(uint32, tag = "1")]
     pub id: u32,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetSchemaResponse {
     #[prost(message, optional, tag = "1")]
@@ -9840,7 +10838,6 @@ pub struct GetSchemaResponse {
     #[prost(message, repeated, tag = "2")]
     pub versions: ::prost::alloc::vec::Vec<SchemaVersion>,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetSchemaVersionRequest {
     #[prost(string, tag = "1")]
@@ -9852,7 +10849,6 @@ pub struct GetSchemaVersionRequest {
     #[prost(bool, tag = "3")]
     pub deleted: bool,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetSchemaVersionResponse {
     #[prost(message, optional, tag = "1")]
@@ -9863,7 +10859,6 @@ pub struct GetSchemaVersionResponse {
     #[prost(uint32, repeated, tag = "3")]
     pub referenced_by: ::prost::alloc::vec::Vec<u32>,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListSubjectsRequest {
     /// Only names with this prefix.
@@ -9879,7 +10874,6 @@ pub struct ListSubjectsRequest {
     #[prost(bool, tag = "4")]
     pub deleted: bool,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListSubjectsResponse {
     #[prost(string, repeated, tag = "1")]
@@ -9888,7 +10882,6 @@ pub struct ListSubjectsResponse {
     #[prost(bool, tag = "2")]
     pub more: bool,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DescribeSubjectRequest {
     #[prost(string, tag = "1")]
@@ -9897,7 +10890,6 @@ pub struct DescribeSubjectRequest {
     #[prost(bool, tag = "2")]
     pub deleted: bool,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DescribeSubjectResponse {
     /// Oldest first.
@@ -9907,7 +10899,6 @@ pub struct DescribeSubjectResponse {
     #[prost(message, repeated, tag = "2")]
     pub converters: ::prost::alloc::vec::Vec<Converter>,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteSchemasRequest {
     #[prost(string, tag = "1")]
@@ -9920,7 +10911,6 @@ pub struct DeleteSchemasRequest {
     #[prost(bool, tag = "3")]
     pub permanent: bool,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteSchemasResponse {
     /// The versions that were deleted.
@@ -9928,7 +10918,6 @@ pub struct DeleteSchemasResponse {
     pub versions: ::prost::alloc::vec::Vec<u32>,
 }
 /// The settings that are in effect for a subject or for the registry.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SchemaConfig {
     /// NONE, BACKWARD, FORWARD or FULL; or one of the last three followed by \_TRANSITIVE.
@@ -9954,14 +10943,12 @@ pub struct SchemaConfig {
     #[prost(string, optional, tag = "7")]
     pub own_contract: ::core::option::Option<::prost::alloc::string::String>,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetSchemaConfigRequest {
     /// Empty: the registry, whose settings are the default of each subject.
     #[prost(string, tag = "1")]
     pub subject: ::prost::alloc::string::String,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AlterSchemaConfigRequest {
     /// Empty: the registry.
@@ -9984,13 +10971,12 @@ pub struct AlterSchemaConfigRequest {
     #[prost(uint32, optional, tag = "6")]
     pub last_id: ::core::option::Option<u32>,
     /// The settings for data contracts to change, in the form of `SchemaConfig.own_contract`. A null
-    /// member resets its setting. Absent: unchanged. Requires feature level 9.
+    /// member resets its setting. Absent: unchanged.
     #[prost(string, optional, tag = "7")]
     pub contract: ::core::option::Option<::prost::alloc::string::String>,
 }
 /// Converts JSON messages from one version to another. A message's version is its header "version",
 /// else its member "version", else "1.0".
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Converter {
     /// The label of the version that it reads.
@@ -10003,7 +10989,6 @@ pub struct Converter {
     #[prost(string, tag = "3")]
     pub patch: ::prost::alloc::string::String,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetConverterRequest {
     #[prost(string, tag = "1")]
@@ -10011,10 +10996,8 @@ pub struct SetConverterRequest {
     #[prost(message, optional, tag = "2")]
     pub converter: ::core::option::Option<Converter>,
 }
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetConverterResponse {}
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteConverterRequest {
     #[prost(string, tag = "1")]
@@ -10024,11 +11007,9 @@ pub struct DeleteConverterRequest {
     #[prost(string, tag = "3")]
     pub to_version: ::prost::alloc::string::String,
 }
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteConverterResponse {}
 /// The language of a schema.
-#[non_exhaustive]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum SchemaFormat {
@@ -10325,99 +11306,98 @@ pub mod schemas_server {
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with SchemasServer.
-    #[async_trait]
     pub trait Schemas: std::marker::Send + std::marker::Sync + 'static {
         /// Adds a schema to a subject as its next version, unless the subject already has it. Fails with
         /// FAILED_PRECONDITION (code 1144) if it violates the subject's compatibility level.
-        async fn register_schema(
+        fn register_schema(
             &self,
             request: tonic::Request<super::RegisterSchemaRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::RegisterSchemaResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Checks whether a schema could be added to a subject.
-        async fn check_schema(
+        fn check_schema(
             &self,
             request: tonic::Request<super::CheckSchemaRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::CheckSchemaResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Returns the version of a subject that has a given schema.
-        async fn lookup_schema(
+        fn lookup_schema(
             &self,
             request: tonic::Request<super::LookupSchemaRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::LookupSchemaResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Returns a schema by its id, and the versions that have it.
-        async fn get_schema(
+        fn get_schema(
             &self,
             request: tonic::Request<super::GetSchemaRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::GetSchemaResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Returns one version of a subject.
-        async fn get_schema_version(
+        fn get_schema_version(
             &self,
             request: tonic::Request<super::GetSchemaVersionRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::GetSchemaVersionResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Lists subjects by name.
-        async fn list_subjects(
+        fn list_subjects(
             &self,
             request: tonic::Request<super::ListSubjectsRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::ListSubjectsResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Returns a subject's versions and converters.
-        async fn describe_subject(
+        fn describe_subject(
             &self,
             request: tonic::Request<super::DescribeSubjectRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::DescribeSubjectResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Deletes one version of a subject, or all of them.
-        async fn delete_schemas(
+        fn delete_schemas(
             &self,
             request: tonic::Request<super::DeleteSchemasRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::DeleteSchemasResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Returns the settings of a subject or of the registry.
-        async fn get_schema_config(
+        fn get_schema_config(
             &self,
             request: tonic::Request<super::GetSchemaConfigRequest>,
-        ) -> std::result::Result<tonic::Response<super::SchemaConfig>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::SchemaConfig>, tonic::Status>> + std::marker::Send;
         /// Changes the settings of a subject or of the registry.
-        async fn alter_schema_config(
+        fn alter_schema_config(
             &self,
             request: tonic::Request<super::AlterSchemaConfigRequest>,
-        ) -> std::result::Result<tonic::Response<super::SchemaConfig>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::SchemaConfig>, tonic::Status>> + std::marker::Send;
         /// Adds a converter to a subject, or replaces the one between the same versions.
-        async fn set_converter(
+        fn set_converter(
             &self,
             request: tonic::Request<super::SetConverterRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::SetConverterResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Deletes a converter.
-        async fn delete_converter(
+        fn delete_converter(
             &self,
             request: tonic::Request<super::DeleteConverterRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::DeleteConverterResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
     }
     /// The schema registry, which Confluent's REST API also serves. Any node can handle any call.
     ///
@@ -10665,7 +11645,7 @@ pub mod schemas_server {
 /// timestamp_type      create-time (the default) | log-append-time.
 /// cleanup_policy      delete (by age and size; the default) | compact (keep the newest record of
 /// each key; every record needs a key) | compact,delete (both) | none (keep all
-/// records; needs feature level 9).
+/// records).
 /// delete_retention_ms Keep a tombstone (a record with a null value) for this long after
 /// compaction first passed it. Default 86,400,000 (1 day).
 /// compaction_lag_ms_min
@@ -10676,7 +11656,7 @@ pub mod schemas_server {
 /// compaction_lag_ms_min, or -1: unlimited (the default).
 /// compaction_spares_recent
 /// true: do not compact the newest 1 GiB of a partition for 7 days, like Kafka's
-/// active segment; compaction_lag_ms_max still applies. Needs feature level 9.
+/// active segment; compaction_lag_ms_max still applies.
 /// Default false, but true for topics that Kafka clients create.
 /// dirty_ratio_min     Compact once this fraction of a partition's bytes is uncompacted, 0 to 1.
 /// Default 0.5.
@@ -10767,6 +11747,10 @@ pub struct PartitionDescription {
     /// Whether the offsets and size are known. If the partition's leader did not respond, they are 0.
     #[prost(bool, tag = "5")]
     pub known: bool,
+    /// The first offset of the oldest open Kafka transaction, or else the high watermark. Absent if
+    /// it is unknown.
+    #[prost(uint64, optional, tag = "6")]
+    pub last_stable_offset: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DescribeTopicResponse {
@@ -10783,6 +11767,10 @@ pub struct DescribeTopicResponse {
     pub partitions: ::prost::alloc::vec::Vec<PartitionDescription>,
     #[prost(bool, tag = "5")]
     pub is_queue: bool,
+    /// The owner that a file of definitions has given it. Empty if it has none, or if the caller is
+    /// not an administrator.
+    #[prost(string, tag = "6")]
+    pub owner: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListTopicsRequest {
@@ -11020,58 +12008,57 @@ pub mod topics_server {
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with TopicsServer.
-    #[async_trait]
     pub trait Topics: std::marker::Send + std::marker::Sync + 'static {
         /// Creates a topic. When it returns, the topic can be written to on any node.
-        async fn create_topic(
+        fn create_topic(
             &self,
             request: tonic::Request<super::CreateTopicRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::CreateTopicResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Changes a topic's settings. For a queue, use `Queue.AlterQueue`.
-        async fn alter_topic(
+        fn alter_topic(
             &self,
             request: tonic::Request<super::AlterTopicRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::AlterTopicResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Returns a topic's settings, partitions, sizes and offsets. Also accepts a queue, and then
         /// returns the queue's settings.
-        async fn describe_topic(
+        fn describe_topic(
             &self,
             request: tonic::Request<super::DescribeTopicRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::DescribeTopicResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Lists topics in name order, with pagination.
-        async fn list_topics(
+        fn list_topics(
             &self,
             request: tonic::Request<super::ListTopicsRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::ListTopicsResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Deletes a topic and its records. The name can be reused immediately; disk space is freed in the
         /// background. For a queue, use `Queue.DeleteQueue`.
-        async fn delete_topic(
+        fn delete_topic(
             &self,
             request: tonic::Request<super::DeleteTopicRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::DeleteTopicResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Increases the number of partitions. This may change which partition a key maps to.
-        async fn add_partitions(
+        fn add_partitions(
             &self,
             request: tonic::Request<super::AddPartitionsRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::AddPartitionsResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
     }
     /// Creates, alters, describes and deletes topics.
     #[derive(Debug)]
@@ -11246,7 +12233,6 @@ pub mod topics_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FindMessageRequest {
     /// At most 1,024 bytes. One of:
@@ -11267,7 +12253,6 @@ pub struct FindMessageRequest {
     #[prost(string, tag = "3")]
     pub stream: ::prost::alloc::string::String,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FindMessageResponse {
     /// The message in each queue that it has been in, oldest first.
@@ -11281,7 +12266,6 @@ pub struct FindMessageResponse {
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// A message in one queue. A message that moves to another queue gets a new id there.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TrackedMessage {
     #[prost(string, tag = "1")]
@@ -11302,7 +12286,6 @@ pub struct TrackedMessage {
     pub steps_omitted: u32,
 }
 /// One thing that happened to a message.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MessageStep {
     /// Milliseconds since 1970; 0 if unknown.
@@ -11326,7 +12309,6 @@ pub struct MessageStep {
     pub other_queue: ::prost::alloc::string::String,
 }
 /// A record of a topic, or an event.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TrackedRecord {
     #[prost(string, tag = "1")]
@@ -11349,7 +12331,6 @@ pub struct TrackedRecord {
     pub readers: ::prost::alloc::vec::Vec<RecordReader>,
 }
 /// A consumer group or durable subscription.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RecordReader {
     /// "group" or "subscription".
@@ -11361,14 +12342,12 @@ pub struct RecordReader {
     #[prost(uint64, tag = "3")]
     pub next_offset: u64,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DescribeProcessingRequest {
     #[prost(string, tag = "1")]
     pub queue: ::prost::alloc::string::String,
 }
-/// Totals since the queue was created. Processing times are counted from feature level 8 on.
-#[non_exhaustive]
+/// Totals since the queue was created.
 #[derive(Clone, Copy, PartialEq, ::prost::Message)]
 pub struct DescribeProcessingResponse {
     /// Messages stored, excluding duplicates.
@@ -11388,7 +12367,6 @@ pub struct DescribeProcessingResponse {
     pub average_processing_ms: f64,
 }
 /// The state of a message in one queue.
-#[non_exhaustive]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum MessageState {
@@ -11433,7 +12411,6 @@ impl MessageState {
         }
     }
 }
-#[non_exhaustive]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum StepKind {
@@ -11622,25 +12599,24 @@ pub mod tracking_server {
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with TrackingServer.
-    #[async_trait]
     pub trait Tracking: std::marker::Send + std::marker::Sync + 'static {
         /// Finds a message, record or event by its id, and follows it to other queues. It searches only
         /// the queues and topics that the caller may read. Finding nothing is not an error.
-        async fn find_message(
+        fn find_message(
             &self,
             request: tonic::Request<super::FindMessageRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::FindMessageResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Returns how many of a queue's messages were sent, processed and failed.
-        async fn describe_processing(
+        fn describe_processing(
             &self,
             request: tonic::Request<super::DescribeProcessingRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::DescribeProcessingResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
     }
     /// Reports what happened to messages. Any node can handle any call.
     #[derive(Debug)]
@@ -11784,7 +12760,6 @@ pub mod tracking_server {
     }
 }
 /// Writes that take effect together or not at all.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Unit {
     /// The writes, at most 32 MiB in total; each copy of a published message counts. Outputs to the
@@ -11800,7 +12775,6 @@ pub struct Unit {
     pub timeout_ms: u32,
 }
 /// One write of a unit of work. It needs the same permission as the call that it corresponds to.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct UnitWrite {
     #[prost(oneof = "unit_write::Write", tags = "1, 2, 3, 4, 5, 6")]
@@ -11808,7 +12782,6 @@ pub struct UnitWrite {
 }
 /// Nested message and enum types in `UnitWrite`.
 pub mod unit_write {
-    #[non_exhaustive]
     #[derive(Clone, PartialEq, ::prost::Message)]
     pub struct Send {
         /// Queue name.
@@ -11818,7 +12791,6 @@ pub mod unit_write {
         #[prost(message, repeated, tag = "2")]
         pub messages: ::prost::alloc::vec::Vec<super::OutgoingMessage>,
     }
-    #[non_exhaustive]
     #[derive(Clone, PartialEq, ::prost::Message)]
     pub struct Publish {
         /// Exchange name. Empty: the default exchange.
@@ -11828,7 +12800,6 @@ pub mod unit_write {
         #[prost(message, repeated, tag = "2")]
         pub messages: ::prost::alloc::vec::Vec<super::Publication>,
     }
-    #[non_exhaustive]
     #[derive(Clone, PartialEq, ::prost::Message)]
     pub struct Settle {
         /// Name of the queue that the messages were received from.
@@ -11839,7 +12810,6 @@ pub mod unit_write {
         #[prost(message, repeated, tag = "2")]
         pub settlements: ::prost::alloc::vec::Vec<super::Settlement>,
     }
-    #[non_exhaustive]
     #[derive(Clone, PartialEq, ::prost::Message)]
     pub struct Offsets {
         /// Group name.
@@ -11854,7 +12824,6 @@ pub mod unit_write {
         pub offsets: ::prost::alloc::vec::Vec<Offset>,
     }
     /// A member of a consumer group.
-    #[non_exhaustive]
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Member {
         /// The member id, from `JoinGroupResponse.Assignment`.
@@ -11864,7 +12833,6 @@ pub mod unit_write {
         #[prost(int32, tag = "2")]
         pub epoch: i32,
     }
-    #[non_exhaustive]
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Offset {
         /// The partition and its new offset.
@@ -11879,7 +12847,6 @@ pub mod unit_write {
     pub mod offset {
         /// A condition on the group's committed offset. If it does not hold, the unit fails with
         /// CONFLICT (code 305). Absent: the offset is committed unconditionally.
-        #[non_exhaustive]
         #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
         pub enum Expected {
             /// The committed offset must be this one.
@@ -11890,7 +12857,6 @@ pub mod unit_write {
             ExpectedNone(bool),
         }
     }
-    #[non_exhaustive]
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Write {
         /// Appends records to a partition, as one batch. They must not name a producer. In the numbers
@@ -11917,7 +12883,6 @@ pub mod unit_write {
     }
 }
 /// Makes a unit of work safe to repeat. The key is stored only if its unit commits.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct IdempotencyKey {
     /// The key, 1 to 255 bytes. All clients share one namespace of keys.
@@ -11935,14 +12900,12 @@ pub struct IdempotencyKey {
     #[prost(uint64, tag = "4")]
     pub retention_ms: u64,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CommitUnitRequest {
     /// The unit to commit.
     #[prost(message, optional, tag = "1")]
     pub unit: ::core::option::Option<Unit>,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CommitUnitResponse {
     /// Transaction id: 32 hexadecimal digits. For a duplicate, the id of the unit that committed the
@@ -11960,7 +12923,6 @@ pub struct CommitUnitResponse {
     pub results: ::prost::alloc::vec::Vec<UnitWriteResult>,
 }
 /// The result of one write of a committed unit.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct UnitWriteResult {
     /// For `records_by_key`: the topic, partition, offset and record indexes of each batch.
@@ -11975,7 +12937,6 @@ pub struct UnitWriteResult {
 pub mod unit_write_result {
     /// Absent for settlements, offsets and `records_by_key`, and if the write's target was deleted
     /// during the commit.
-    #[non_exhaustive]
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Result {
         /// For `produce`: the offset of the first record. The others follow consecutively.
@@ -11992,14 +12953,12 @@ pub mod unit_write_result {
         Appended(super::AppendResponse),
     }
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PrepareUnitRequest {
     /// The unit to prepare. It must have a key.
     #[prost(message, optional, tag = "1")]
     pub unit: ::core::option::Option<Unit>,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PrepareUnitResponse {
     /// The id to pass to `Decide`. For a duplicate, the id of the unit that committed the key.
@@ -12010,7 +12969,6 @@ pub struct PrepareUnitResponse {
     #[prost(bytes = "bytes", optional, tag = "2")]
     pub duplicate: ::core::option::Option<::prost::bytes::Bytes>,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DecideTransactionRequest {
     /// Transaction id: 32 hexadecimal digits.
@@ -12020,14 +12978,12 @@ pub struct DecideTransactionRequest {
     #[prost(enumeration = "TransactionDecision", tag = "2")]
     pub decision: i32,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DecideTransactionResponse {
     /// The transaction after the decision.
     #[prost(message, optional, tag = "1")]
     pub transaction: ::core::option::Option<TransactionDescription>,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DescribeTransactionRequest {
     #[prost(oneof = "describe_transaction_request::Subject", tags = "1, 2")]
@@ -12035,7 +12991,6 @@ pub struct DescribeTransactionRequest {
 }
 /// Nested message and enum types in `DescribeTransactionRequest`.
 pub mod describe_transaction_request {
-    #[non_exhaustive]
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Subject {
         /// A transaction id. Fails with NOT_FOUND (code 300) if the transaction is not stored. A
@@ -12047,7 +13002,6 @@ pub mod describe_transaction_request {
         Key(::prost::alloc::string::String),
     }
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DescribeTransactionResponse {
     /// Set if the request named a transaction id.
@@ -12058,7 +13012,6 @@ pub struct DescribeTransactionResponse {
     pub key: ::core::option::Option<IdempotencyKeyDescription>,
 }
 /// A unit of work or a Kafka transaction.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TransactionDescription {
     /// Transaction id: 32 hexadecimal digits.
@@ -12090,7 +13043,6 @@ pub struct TransactionDescription {
     #[prost(message, repeated, tag = "9")]
     pub partitions: ::prost::alloc::vec::Vec<TopicPartition>,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct IdempotencyKeyDescription {
     /// Id of the unit of work that holds the key.
@@ -12106,7 +13058,6 @@ pub struct IdempotencyKeyDescription {
     #[prost(bytes = "bytes", tag = "4")]
     pub result: ::prost::bytes::Bytes,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListTransactionsRequest {
     /// Return only transactions whose name starts with this.
@@ -12122,7 +13073,6 @@ pub struct ListTransactionsRequest {
     #[prost(uint32, tag = "4")]
     pub limit: u32,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListTransactionsResponse {
     /// The transactions that the caller may describe.
@@ -12132,7 +13082,6 @@ pub struct ListTransactionsResponse {
     #[prost(bool, tag = "2")]
     pub more: bool,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FetchStableOffsetsRequest {
     /// Group name.
@@ -12142,19 +13091,17 @@ pub struct FetchStableOffsetsRequest {
     #[prost(message, repeated, tag = "2")]
     pub partitions: ::prost::alloc::vec::Vec<TopicPartition>,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FetchStableOffsetsResponse {
     /// One for each partition, in order.
     #[prost(message, repeated, tag = "1")]
     pub positions: ::prost::alloc::vec::Vec<fetch_stable_offsets_response::Position>,
-    /// For each position, the text that was committed with its offset. Older nodes omit it.
+    /// For each position, the text that was committed with its offset.
     #[prost(string, repeated, tag = "2")]
     pub metadata: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Nested message and enum types in `FetchStableOffsetsResponse`.
 pub mod fetch_stable_offsets_response {
-    #[non_exhaustive]
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Position {
         /// The committed offset. Absent if there is none.
@@ -12166,7 +13113,6 @@ pub mod fetch_stable_offsets_response {
         pub pending: bool,
     }
 }
-#[non_exhaustive]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum TransactionDecision {
@@ -12199,7 +13145,6 @@ impl TransactionDecision {
         }
     }
 }
-#[non_exhaustive]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum TransactionState {
@@ -12442,64 +13387,63 @@ pub mod transactions_server {
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with TransactionsServer.
-    #[async_trait]
     pub trait Transactions: std::marker::Send + std::marker::Sync + 'static {
         /// Commits a unit of work, and returns when all its writes are visible. After any error except
         /// UNKNOWN, no write is or will be visible. After UNKNOWN, a retry is safe if the unit has an
         /// idempotency key, a settlement, or an offset with an expected value.
-        async fn commit(
+        fn commit(
             &self,
             request: tonic::Request<super::CommitUnitRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::CommitUnitResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Validates and stores a unit of work without making it visible: the first phase of a two-phase
         /// commit. The unit must have an idempotency key. A prepared unit can always be committed. It
         /// never expires, and holds its leases, offsets and key until `Decide`. After UNKNOWN, find the
         /// unit with `Describe` by key.
-        async fn prepare(
+        fn prepare(
             &self,
             request: tonic::Request<super::PrepareUnitRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::PrepareUnitResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Commits a prepared unit of work, or aborts any undecided transaction. Returns when the decision
         /// has taken effect on all shards. Repeating a decision succeeds; the opposite one fails with
         /// CONFLICT (code 301).
-        async fn decide(
+        fn decide(
             &self,
             request: tonic::Request<super::DecideTransactionRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::DecideTransactionResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Describes a transaction or an idempotency key.
-        async fn describe(
+        fn describe(
             &self,
             request: tonic::Request<super::DescribeTransactionRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::DescribeTransactionResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Lists unfinished transactions in id order, with pagination.
-        async fn list(
+        fn list(
             &self,
             request: tonic::Request<super::ListTransactionsRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::ListTransactionsResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Returns committed offsets of a consumer group, and whether an unfinished transaction may still
         /// change them. Use it to find the position to resume from after a unit has failed.
-        async fn fetch_offsets(
+        fn fetch_offsets(
             &self,
             request: tonic::Request<super::FetchStableOffsetsRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::FetchStableOffsetsResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
     }
     /// Commits units of work, and administers them and Kafka transactions. Any node can handle any call.
     ///
@@ -12704,7 +13648,7 @@ pub struct Quota {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateUserRequest {
-    /// 1 to 255 bytes. A name with a colon needs feature level 8, and cannot have a password.
+    /// 1 to 255 bytes. A name with a colon cannot have a password.
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
     /// 8 to 1,024 bytes. Empty: no password; the user authenticates with a certificate, token or
@@ -12746,7 +13690,6 @@ pub struct RoleNames {
 pub struct AlterUserResponse {}
 /// Limits that are not set here keep their values. If the user has no quota yet, they are copied
 /// from the defaults of the node that serves the call. See Quota for units and ranges.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AlterUserLimitsRequest {
     #[prost(string, tag = "1")]
@@ -12758,10 +13701,8 @@ pub struct AlterUserLimitsRequest {
     #[prost(uint64, optional, tag = "4")]
     pub bytes_per_s: ::core::option::Option<u64>,
 }
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AlterUserLimitsResponse {}
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetUserOriginRequest {
     #[prost(string, tag = "1")]
@@ -12770,7 +13711,6 @@ pub struct SetUserOriginRequest {
     #[prost(enumeration = "UserOrigin", tag = "2")]
     pub origin: i32,
 }
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetUserOriginResponse {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -12778,8 +13718,13 @@ pub struct DeleteUserRequest {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DeleteUserResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteUserResponse {
+    /// The user's feeds, which are now paused until they get another owner. Only those that the client
+    /// may describe. Release 0.3.0 omits it.
+    #[prost(string, repeated, tag = "1")]
+    pub paused_feeds: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListUsersRequest {
     /// Return only users whose names sort after this one.
@@ -12806,6 +13751,8 @@ pub struct UserDescription {
     /// Creation time, in milliseconds since 1970.
     #[prost(int64, tag = "7")]
     pub created_ms: i64,
+    #[prost(enumeration = "UserOrigin", tag = "8")]
+    pub origin: i32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AccessKeyDescription {
@@ -12904,8 +13851,11 @@ pub mod rule {
 pub struct AddRuleRequest {
     #[prost(message, optional, tag = "1")]
     pub rule: ::core::option::Option<Rule>,
+    /// The resource type of the rule. `rule.kind` must be unset or have the same number.
+    #[prost(enumeration = "ResourceKind", tag = "2")]
+    pub resource_kind: i32,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AddRuleResponse {
     /// Rule id, as used by DeleteRule.
     #[prost(uint64, tag = "1")]
@@ -12913,6 +13863,9 @@ pub struct AddRuleResponse {
     /// Whether an identical rule already existed.
     #[prost(bool, tag = "2")]
     pub existed: bool,
+    /// Set if the rule probably does not mean what its author intends. The rule is stored anyway.
+    #[prost(string, tag = "3")]
+    pub warning: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteRuleRequest {
@@ -12939,9 +13892,11 @@ pub mod list_rules_response {
         /// Creation time, in milliseconds since 1970.
         #[prost(int64, tag = "3")]
         pub created_ms: i64,
+        /// The resource type of the rule.
+        #[prost(enumeration = "super::ResourceKind", optional, tag = "4")]
+        pub resource_kind: ::core::option::Option<i32>,
     }
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CheckPermissionRequest {
     /// The name of the user, or that in the token or certificate.
@@ -12962,7 +13917,6 @@ pub struct CheckPermissionRequest {
     #[prost(string, tag = "6")]
     pub name: ::prost::alloc::string::String,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CheckPermissionResponse {
     /// False also if the login itself would be refused.
@@ -12976,17 +13930,15 @@ pub struct CheckPermissionResponse {
     pub reason: ::prost::alloc::string::String,
 }
 /// Determines whether a token with a user's name gets the user's rights.
-#[non_exhaustive]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum UserOrigin {
-    /// The node runs an older release.
     Unspecified = 0,
     /// It does not. Setting a password makes a user local.
     Local = 1,
     /// It does. A user that is created without a password is external.
     External = 2,
-    /// The user may have lost a password in a restore. From feature level 11, it counts as local.
+    /// The user may have lost a password in a restore. It counts as local.
     Unknown = 3,
 }
 impl UserOrigin {
@@ -13031,6 +13983,9 @@ pub enum Right {
     Describe = 6,
     /// All permissions.
     All = 7,
+    /// See contents without consuming them: peek at, scan and find a queue's messages, and read topics
+    /// and schemas. Implied by RIGHT_READ, and denied with it.
+    Browse = 8,
 }
 impl Right {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -13047,6 +14002,7 @@ impl Right {
             Self::Delete => "RIGHT_DELETE",
             Self::Describe => "RIGHT_DESCRIBE",
             Self::All => "RIGHT_ALL",
+            Self::Browse => "RIGHT_BROWSE",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -13060,6 +14016,7 @@ impl Right {
             "RIGHT_DELETE" => Some(Self::Delete),
             "RIGHT_DESCRIBE" => Some(Self::Describe),
             "RIGHT_ALL" => Some(Self::All),
+            "RIGHT_BROWSE" => Some(Self::Browse),
             _ => None,
         }
     }
@@ -13114,7 +14071,6 @@ impl ThingKind {
 }
 /// The type of a resource: the values of `ThingKind`, with the same numbers, and newer ones.
 /// `ThingKind` is not extended, because programs match it exhaustively.
-#[non_exhaustive]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum ResourceKind {
@@ -13129,9 +14085,9 @@ pub enum ResourceKind {
     Cluster = 6,
     /// Users, roles and rules. The resource name is `access`.
     Access = 7,
-    /// A Kafka transactional id or an idempotency key. Requires feature level 8.
+    /// A Kafka transactional id or an idempotency key.
     Transaction = 8,
-    /// A subject of the schema registry. Requires feature level 8.
+    /// A subject of the schema registry.
     Subject = 9,
 }
 impl ResourceKind {
@@ -13171,7 +14127,6 @@ impl ResourceKind {
     }
 }
 /// The type of credential with which a client logs in.
-#[non_exhaustive]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum LoginKind {
@@ -13337,6 +14292,17 @@ pub mod access_client {
             let request = methods::alter_user_limits.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
+        /// Declares whether a token with a user's name logs in as that user.
+        pub async fn set_user_origin(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetUserOriginRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetUserOriginResponse>,
+            tonic::Status,
+        > {
+            let request = methods::set_user_origin.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
+        }
         /// Deletes a user, and the rules, ACLs and permissions that allow it something. Denials are kept.
         pub async fn delete_user(
             &mut self,
@@ -13440,6 +14406,17 @@ pub mod access_client {
             let request = methods::list_rules.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
+        /// Returns whether the node that serves the call would allow a client a permission, and why.
+        pub async fn check_permission(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CheckPermissionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckPermissionResponse>,
+            tonic::Status,
+        > {
+            let request = methods::check_permission.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
+        }
     }
     #[doc(hidden)]
     #[allow(non_upper_case_globals)]
@@ -13453,6 +14430,8 @@ pub mod access_client {
             Method::new("/kontiki.v1.Access/AlterUser");
         pub const alter_user_limits: Method<super::super::AlterUserLimitsRequest, super::super::AlterUserLimitsResponse> =
             Method::new("/kontiki.v1.Access/AlterUserLimits");
+        pub const set_user_origin: Method<super::super::SetUserOriginRequest, super::super::SetUserOriginResponse> =
+            Method::new("/kontiki.v1.Access/SetUserOrigin");
         pub const delete_user: Method<super::super::DeleteUserRequest, super::super::DeleteUserResponse> =
             Method::new("/kontiki.v1.Access/DeleteUser");
         pub const list_users: Method<super::super::ListUsersRequest, super::super::ListUsersResponse> =
@@ -13473,6 +14452,8 @@ pub mod access_client {
             Method::new("/kontiki.v1.Access/DeleteRule");
         pub const list_rules: Method<super::super::ListRulesRequest, super::super::ListRulesResponse> =
             Method::new("/kontiki.v1.Access/ListRules");
+        pub const check_permission: Method<super::super::CheckPermissionRequest, super::super::CheckPermissionResponse> =
+            Method::new("/kontiki.v1.Access/CheckPermission");
     }
 }
 /// Generated server implementations.
@@ -13487,106 +14468,121 @@ pub mod access_server {
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with AccessServer.
-    #[async_trait]
     pub trait Access: std::marker::Send + std::marker::Sync + 'static {
         /// Returns the caller's user name and roles.
-        async fn who_am_i(
+        fn who_am_i(
             &self,
             request: tonic::Request<super::WhoAmIRequest>,
-        ) -> std::result::Result<tonic::Response<super::WhoAmIResponse>, tonic::Status>;
-        async fn create_user(
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::WhoAmIResponse>, tonic::Status>> + std::marker::Send;
+        fn create_user(
             &self,
             request: tonic::Request<super::CreateUserRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::CreateUserResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Changes a user. Users who authenticated with their password may always change that password.
-        async fn alter_user(
+        fn alter_user(
             &self,
             request: tonic::Request<super::AlterUserRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::AlterUserResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Changes individual quota limits of a user and leaves the others unchanged.
-        async fn alter_user_limits(
+        fn alter_user_limits(
             &self,
             request: tonic::Request<super::AlterUserLimitsRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::AlterUserLimitsResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
+        /// Declares whether a token with a user's name logs in as that user.
+        fn set_user_origin(
+            &self,
+            request: tonic::Request<super::SetUserOriginRequest>,
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<super::SetUserOriginResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Deletes a user, and the rules, ACLs and permissions that allow it something. Denials are kept.
-        async fn delete_user(
+        fn delete_user(
             &self,
             request: tonic::Request<super::DeleteUserRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::DeleteUserResponse>,
             tonic::Status,
-        >;
-        async fn list_users(
+        >> + std::marker::Send;
+        fn list_users(
             &self,
             request: tonic::Request<super::ListUsersRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::ListUsersResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Creates an access key for an application. The secret is returned only once.
-        async fn create_access_key(
+        fn create_access_key(
             &self,
             request: tonic::Request<super::CreateAccessKeyRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::CreateAccessKeyResponse>,
             tonic::Status,
-        >;
-        async fn delete_access_key(
+        >> + std::marker::Send;
+        fn delete_access_key(
             &self,
             request: tonic::Request<super::DeleteAccessKeyRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::DeleteAccessKeyResponse>,
             tonic::Status,
-        >;
-        async fn create_role(
+        >> + std::marker::Send;
+        fn create_role(
             &self,
             request: tonic::Request<super::CreateRoleRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::CreateRoleResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Deletes a role. Fails if a user has the role or a rule refers to it.
-        async fn delete_role(
+        fn delete_role(
             &self,
             request: tonic::Request<super::DeleteRoleRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::DeleteRoleResponse>,
             tonic::Status,
-        >;
-        async fn list_roles(
+        >> + std::marker::Send;
+        fn list_roles(
             &self,
             request: tonic::Request<super::ListRolesRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::ListRolesResponse>,
             tonic::Status,
-        >;
-        async fn add_rule(
+        >> + std::marker::Send;
+        fn add_rule(
             &self,
             request: tonic::Request<super::AddRuleRequest>,
-        ) -> std::result::Result<tonic::Response<super::AddRuleResponse>, tonic::Status>;
-        async fn delete_rule(
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::AddRuleResponse>, tonic::Status>> + std::marker::Send;
+        fn delete_rule(
             &self,
             request: tonic::Request<super::DeleteRuleRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::DeleteRuleResponse>,
             tonic::Status,
-        >;
-        async fn list_rules(
+        >> + std::marker::Send;
+        fn list_rules(
             &self,
             request: tonic::Request<super::ListRulesRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::ListRulesResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
+        /// Returns whether the node that serves the call would allow a client a permission, and why.
+        fn check_permission(
+            &self,
+            request: tonic::Request<super::CheckPermissionRequest>,
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<super::CheckPermissionResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
     }
     /// Manages users, roles and access rules. Rules are enforced on nodes with `access.enabled`, which
     /// deny everything that no rule allows.
@@ -13711,6 +14707,14 @@ pub mod access_server {
                         })
                     })
                 }
+                "/kontiki.v1.Access/SetUserOrigin" => {
+                    server.serve(req, decode::<super::SetUserOriginRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Access>::set_user_origin(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
+                }
                 "/kontiki.v1.Access/DeleteUser" => {
                     server.serve(req, decode::<super::DeleteUserRequest>, |inner, request| {
                         Box::pin(async move {
@@ -13787,6 +14791,14 @@ pub mod access_server {
                     server.serve(req, decode::<super::ListRulesRequest>, |inner, request| {
                         Box::pin(async move {
                             let call = <T as Access>::list_rules(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
+                }
+                "/kontiki.v1.Access/CheckPermission" => {
+                    server.serve(req, decode::<super::CheckPermissionRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Access>::check_permission(&inner, typed_request(request));
                             erased_response(call.await)
                         })
                     })
@@ -13869,6 +14881,12 @@ pub struct NodeDescription {
     pub disk_free_bytes: u64,
     #[prost(uint64, tag = "12")]
     pub disk_total_bytes: u64,
+    /// Id of the master key with which the node's data directory is encrypted; empty if it is not.
+    #[prost(string, tag = "13")]
+    pub encryption_key_id: ::prost::alloc::string::String,
+    /// Whether the node declares that its data volume is encrypted.
+    #[prost(bool, tag = "14")]
+    pub volume_encrypted: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReplicaDescription {
@@ -13878,9 +14896,11 @@ pub struct ReplicaDescription {
     pub state: i32,
     #[prost(uint64, tag = "3")]
     pub behind_entries: u64,
+    /// Whether the replica has halted. Release 0.3.0 sets it with REPLICA_STATE_BEHIND.
+    #[prost(bool, tag = "4")]
+    pub halted: bool,
 }
 /// The progress of a copy from a shard's leader to a replica that cannot catch up from the log.
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReplicaCopy {
     /// Id of the receiving node.
@@ -13910,6 +14930,9 @@ pub struct ShardHealth {
     /// The voting replicas.
     #[prost(message, repeated, tag = "5")]
     pub replicas: ::prost::alloc::vec::Vec<ReplicaDescription>,
+    /// The copies in progress, to voters and to replicas that are being added.
+    #[prost(message, repeated, tag = "6")]
+    pub copies: ::prost::alloc::vec::Vec<ReplicaCopy>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ShardDescription {
@@ -13932,9 +14955,15 @@ pub struct ShardDescription {
     pub partitions: u32,
     #[prost(message, optional, tag = "7")]
     pub health: ::core::option::Option<ShardHealth>,
+    /// The approximate size of one replica on disk; absent if it is unknown.
+    #[prost(uint64, optional, tag = "8")]
+    pub size_bytes: ::core::option::Option<u64>,
+    /// Whether MoveShard or a Kafka reassignment has chosen the nodes since the last Rebalance. The
+    /// autopilot then moves a replica only off a node that is down or nearly full.
+    #[prost(bool, tag = "9")]
+    pub pinned: bool,
 }
 /// A replica move that is running or waiting. `ShardHealth.copies` has the progress of its copy.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ShardMove {
     #[prost(uint32, tag = "1")]
@@ -14012,6 +15041,11 @@ pub struct DescribeClusterResponse {
     /// Cluster health as seen by the responding node.
     #[prost(message, optional, tag = "7")]
     pub health: ::core::option::Option<ClusterHealth>,
+    #[prost(enumeration = "AutopilotMode", tag = "8")]
+    pub autopilot: i32,
+    /// All running replica moves, followed by up to 100 that cannot start.
+    #[prost(message, repeated, tag = "9")]
+    pub moves: ::prost::alloc::vec::Vec<ShardMove>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AddNodeRequest {
@@ -14062,7 +15096,6 @@ pub struct TransferLeadershipRequest {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TransferLeadershipResponse {}
 /// Set exactly one of `total` and `per_node`.
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AddShardsRequest {
     /// Number of shards that the cluster should have, excluding the catalog; at most 4,096.
@@ -14075,7 +15108,6 @@ pub struct AddShardsRequest {
     #[prost(bool, tag = "3")]
     pub dry_run: bool,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AddShardsResponse {
     /// Number of shards after the call, excluding the catalog.
@@ -14085,7 +15117,6 @@ pub struct AddShardsResponse {
     #[prost(message, repeated, tag = "2")]
     pub shards: ::prost::alloc::vec::Vec<AddedShard>,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AddedShard {
     #[prost(uint32, tag = "1")]
@@ -14130,7 +15161,6 @@ pub mod rebalance_response {
     }
 }
 /// A move of a partition from one shard to another.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PartitionMove {
     /// Name of the topic, queue or event store; empty if the caller may not see it.
@@ -14169,7 +15199,6 @@ pub struct PartitionMove {
     #[prost(bool, tag = "13")]
     pub canceled_by_operator: bool,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MovePartitionRequest {
     /// Name of a topic, queue or event store.
@@ -14185,27 +15214,23 @@ pub struct MovePartitionRequest {
     #[prost(bool, tag = "4")]
     pub dry_run: bool,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MovePartitionResponse {
     /// Absent if the partition is already on the requested shard.
     #[prost(message, optional, tag = "1")]
     pub partition_move: ::core::option::Option<PartitionMove>,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListPartitionMovesRequest {
     /// Name of a topic, queue or event store; empty for the unfinished moves of all of them.
     #[prost(string, tag = "1")]
     pub topic: ::prost::alloc::string::String,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListPartitionMovesResponse {
     #[prost(message, repeated, tag = "1")]
     pub moves: ::prost::alloc::vec::Vec<PartitionMove>,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CancelPartitionMovesRequest {
     /// Name of a topic, queue or event store; empty for all of them.
@@ -14218,21 +15243,18 @@ pub struct CancelPartitionMovesRequest {
     #[prost(bool, tag = "3")]
     pub dry_run: bool,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CancelPartitionMovesResponse {
     /// The moves that were running, in their state after the call.
     #[prost(message, repeated, tag = "1")]
     pub moves: ::prost::alloc::vec::Vec<PartitionMove>,
 }
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RebalancePartitionsRequest {
     /// Return the planned moves without starting them.
     #[prost(bool, tag = "1")]
     pub dry_run: bool,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RebalancePartitionsResponse {
     /// The moves that this call started, or would start.
@@ -14249,13 +15271,11 @@ pub struct RebalancePartitionsResponse {
     #[prost(uint32, repeated, tag = "4")]
     pub full_shards: ::prost::alloc::vec::Vec<u32>,
 }
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetAutopilotRequest {
     #[prost(enumeration = "AutopilotMode", tag = "1")]
     pub mode: i32,
 }
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetAutopilotResponse {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -14270,7 +15290,6 @@ pub struct RaiseFeatureLevelResponse {
     #[prost(uint32, tag = "1")]
     pub feature_level: u32,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DiagnoseRequest {
     /// Only objects of this type: "queue", "group", "subscription" or "transaction". Empty: all types.
@@ -14284,7 +15303,6 @@ pub struct DiagnoseRequest {
     #[prost(uint32, tag = "3")]
     pub limit: u32,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DiagnoseResponse {
     /// Sorted by kind, then by descending `count`.
@@ -14302,7 +15320,6 @@ pub struct DiagnoseResponse {
     pub problems: ::prost::alloc::vec::Vec<Problem>,
 }
 /// A reason why an object needs attention.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Finding {
     /// Machine-readable type, such as "stalled". Later releases may add types.
@@ -14328,7 +15345,6 @@ pub struct Finding {
     #[prost(message, repeated, tag = "8")]
     pub clients: ::prost::alloc::vec::Vec<FindingClient>,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FindingClient {
     /// The consumer id, AMQP consumer tag or Kafka client id. May be empty.
@@ -14390,6 +15406,8 @@ pub enum ReplicaState {
     Unreachable = 3,
     /// The replica's data was lost or corrupt and is being rebuilt from the other replicas.
     Rebuilding = 4,
+    /// The replica has stopped, because applying a log entry panicked.
+    Halted = 5,
 }
 impl ReplicaState {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -14403,6 +15421,7 @@ impl ReplicaState {
             Self::Behind => "REPLICA_STATE_BEHIND",
             Self::Unreachable => "REPLICA_STATE_UNREACHABLE",
             Self::Rebuilding => "REPLICA_STATE_REBUILDING",
+            Self::Halted => "REPLICA_STATE_HALTED",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -14413,12 +15432,12 @@ impl ReplicaState {
             "REPLICA_STATE_BEHIND" => Some(Self::Behind),
             "REPLICA_STATE_UNREACHABLE" => Some(Self::Unreachable),
             "REPLICA_STATE_REBUILDING" => Some(Self::Rebuilding),
+            "REPLICA_STATE_HALTED" => Some(Self::Halted),
             _ => None,
         }
     }
 }
 /// Each mode includes the previous one.
-#[non_exhaustive]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum AutopilotMode {
@@ -14490,7 +15509,6 @@ impl Severity {
         }
     }
 }
-#[non_exhaustive]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum PartitionMoveState {
@@ -14622,6 +15640,18 @@ pub mod cluster_client {
             let request = methods::describe_cluster.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
+        /// Returns the queues, groups, subscriptions and transactions that need attention, among those
+        /// that the client may describe. The console and the alerts show the same findings.
+        pub async fn diagnose(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DiagnoseRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DiagnoseResponse>,
+            tonic::Status,
+        > {
+            let request = methods::diagnose.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
+        }
         /// Adds a node, which can then be assigned shards. A node configured with the addresses of cluster
         /// members adds itself when it starts.
         pub async fn add_node(
@@ -14682,7 +15712,7 @@ pub mod cluster_client {
         /// Adds shards on the nodes with the fewest replicas, and waits until they serve. Existing
         /// partitions stay on their shards until RebalancePartitions moves them. Idempotent. Fails with
         /// INVALID (code 1330) if the cluster has more shards than `total`. After UNKNOWN (code 1332),
-        /// repeat the call to keep waiting. Requires feature level 8.
+        /// repeat the call to keep waiting.
         pub async fn add_shards(
             &mut self,
             request: impl tonic::IntoRequest<super::AddShardsRequest>,
@@ -14702,6 +15732,65 @@ pub mod cluster_client {
             tonic::Status,
         > {
             let request = methods::rebalance.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
+        }
+        /// Starts moving a partition of a topic, a queue or an event store to another shard. The move runs
+        /// in the background; ListPartitionMoves has its progress and outcome. If the partition is already
+        /// moving to that shard, returns that move. Fails with CONFLICT (code 245) if it is moving to
+        /// another one, or if a node of the target lacks the space.
+        pub async fn move_partition(
+            &mut self,
+            request: impl tonic::IntoRequest<super::MovePartitionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::MovePartitionResponse>,
+            tonic::Status,
+        > {
+            let request = methods::move_partition.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
+        }
+        /// Returns the unfinished partition moves, or the last move of each partition of one topic.
+        pub async fn list_partition_moves(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListPartitionMovesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListPartitionMovesResponse>,
+            tonic::Status,
+        > {
+            let request = methods::list_partition_moves.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
+        }
+        /// Cancels partition moves. A partition that has already switched to its target stays there.
+        pub async fn cancel_partition_moves(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CancelPartitionMovesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CancelPartitionMovesResponse>,
+            tonic::Status,
+        > {
+            let request = methods::cancel_partition_moves.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
+        }
+        /// Starts the moves that distribute the bytes and the number of partitions evenly across the
+        /// shards. At most 1,024 moves are unfinished at a time; repeat the call for the others.
+        pub async fn rebalance_partitions(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RebalancePartitionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RebalancePartitionsResponse>,
+            tonic::Status,
+        > {
+            let request = methods::rebalance_partitions.request(request.into_request());
+            crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
+        }
+        /// Selects the replica moves that the cluster starts by itself. Running moves continue.
+        pub async fn set_autopilot(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetAutopilotRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetAutopilotResponse>,
+            tonic::Status,
+        > {
+            let request = methods::set_autopilot.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
         /// Raises the feature level, enabling features that older releases do not support. Every node must
@@ -14724,6 +15813,8 @@ pub mod cluster_client {
         use crate::unary::Method;
         pub const describe_cluster: Method<super::super::DescribeClusterRequest, super::super::DescribeClusterResponse> =
             Method::new("/kontiki.v1.Cluster/DescribeCluster");
+        pub const diagnose: Method<super::super::DiagnoseRequest, super::super::DiagnoseResponse> =
+            Method::new("/kontiki.v1.Cluster/Diagnose");
         pub const add_node: Method<super::super::AddNodeRequest, super::super::AddNodeResponse> =
             Method::new("/kontiki.v1.Cluster/AddNode");
         pub const remove_node: Method<super::super::RemoveNodeRequest, super::super::RemoveNodeResponse> =
@@ -14738,6 +15829,16 @@ pub mod cluster_client {
             Method::new("/kontiki.v1.Cluster/AddShards");
         pub const rebalance: Method<super::super::RebalanceRequest, super::super::RebalanceResponse> =
             Method::new("/kontiki.v1.Cluster/Rebalance");
+        pub const move_partition: Method<super::super::MovePartitionRequest, super::super::MovePartitionResponse> =
+            Method::new("/kontiki.v1.Cluster/MovePartition");
+        pub const list_partition_moves: Method<super::super::ListPartitionMovesRequest, super::super::ListPartitionMovesResponse> =
+            Method::new("/kontiki.v1.Cluster/ListPartitionMoves");
+        pub const cancel_partition_moves: Method<super::super::CancelPartitionMovesRequest, super::super::CancelPartitionMovesResponse> =
+            Method::new("/kontiki.v1.Cluster/CancelPartitionMoves");
+        pub const rebalance_partitions: Method<super::super::RebalancePartitionsRequest, super::super::RebalancePartitionsResponse> =
+            Method::new("/kontiki.v1.Cluster/RebalancePartitions");
+        pub const set_autopilot: Method<super::super::SetAutopilotRequest, super::super::SetAutopilotResponse> =
+            Method::new("/kontiki.v1.Cluster/SetAutopilot");
         pub const raise_feature_level: Method<super::super::RaiseFeatureLevelRequest, super::super::RaiseFeatureLevelResponse> =
             Method::new("/kontiki.v1.Cluster/RaiseFeatureLevel");
     }
@@ -14754,83 +15855,135 @@ pub mod cluster_server {
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with ClusterServer.
-    #[async_trait]
     pub trait Cluster: std::marker::Send + std::marker::Sync + 'static {
-        async fn describe_cluster(
+        fn describe_cluster(
             &self,
             request: tonic::Request<super::DescribeClusterRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::DescribeClusterResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
+        /// Returns the queues, groups, subscriptions and transactions that need attention, among those
+        /// that the client may describe. The console and the alerts show the same findings.
+        fn diagnose(
+            &self,
+            request: tonic::Request<super::DiagnoseRequest>,
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<super::DiagnoseResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Adds a node, which can then be assigned shards. A node configured with the addresses of cluster
         /// members adds itself when it starts.
-        async fn add_node(
+        fn add_node(
             &self,
             request: tonic::Request<super::AddNodeRequest>,
-        ) -> std::result::Result<tonic::Response<super::AddNodeResponse>, tonic::Status>;
+        ) -> impl Future<Output = std::result::Result<tonic::Response<super::AddNodeResponse>, tonic::Status>> + std::marker::Send;
         /// Removes a node, after moving its shards to other nodes. Returns once the removal has started;
         /// DescribeCluster shows the progress. Fails if too few nodes would remain.
-        async fn remove_node(
+        fn remove_node(
             &self,
             request: tonic::Request<super::RemoveNodeRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::RemoveNodeResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Cancels the removal of a node. The node keeps the shards that have not moved yet.
-        async fn keep_node(
+        fn keep_node(
             &self,
             request: tonic::Request<super::KeepNodeRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::KeepNodeResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Moves a shard's replicas to the given nodes. New replicas catch up before old ones are removed.
-        async fn move_shard(
+        fn move_shard(
             &self,
             request: tonic::Request<super::MoveShardRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::MoveShardResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Requests that a shard's leader transfer its leadership to another replica.
-        async fn transfer_leadership(
+        fn transfer_leadership(
             &self,
             request: tonic::Request<super::TransferLeadershipRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::TransferLeadershipResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Adds shards on the nodes with the fewest replicas, and waits until they serve. Existing
         /// partitions stay on their shards until RebalancePartitions moves them. Idempotent. Fails with
         /// INVALID (code 1330) if the cluster has more shards than `total`. After UNKNOWN (code 1332),
-        /// repeat the call to keep waiting. Requires feature level 8.
-        async fn add_shards(
+        /// repeat the call to keep waiting.
+        fn add_shards(
             &self,
             request: tonic::Request<super::AddShardsRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::AddShardsResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
         /// Distributes shards and leaders evenly across the nodes. Returns the moves that it started.
-        async fn rebalance(
+        fn rebalance(
             &self,
             request: tonic::Request<super::RebalanceRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::RebalanceResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
+        /// Starts moving a partition of a topic, a queue or an event store to another shard. The move runs
+        /// in the background; ListPartitionMoves has its progress and outcome. If the partition is already
+        /// moving to that shard, returns that move. Fails with CONFLICT (code 245) if it is moving to
+        /// another one, or if a node of the target lacks the space.
+        fn move_partition(
+            &self,
+            request: tonic::Request<super::MovePartitionRequest>,
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<super::MovePartitionResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
+        /// Returns the unfinished partition moves, or the last move of each partition of one topic.
+        fn list_partition_moves(
+            &self,
+            request: tonic::Request<super::ListPartitionMovesRequest>,
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<super::ListPartitionMovesResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
+        /// Cancels partition moves. A partition that has already switched to its target stays there.
+        fn cancel_partition_moves(
+            &self,
+            request: tonic::Request<super::CancelPartitionMovesRequest>,
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<super::CancelPartitionMovesResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
+        /// Starts the moves that distribute the bytes and the number of partitions evenly across the
+        /// shards. At most 1,024 moves are unfinished at a time; repeat the call for the others.
+        fn rebalance_partitions(
+            &self,
+            request: tonic::Request<super::RebalancePartitionsRequest>,
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<super::RebalancePartitionsResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
+        /// Selects the replica moves that the cluster starts by itself. Running moves continue.
+        fn set_autopilot(
+            &self,
+            request: tonic::Request<super::SetAutopilotRequest>,
+        ) -> impl Future<Output = std::result::Result<
+            tonic::Response<super::SetAutopilotResponse>,
+            tonic::Status,
+        >> + std::marker::Send;
         /// Raises the feature level, enabling features that older releases do not support. Every node must
         /// support the level; otherwise the call fails with CONFLICT (code 207) and names a node that does
         /// not. The level cannot be lowered.
-        async fn raise_feature_level(
+        fn raise_feature_level(
             &self,
             request: tonic::Request<super::RaiseFeatureLevelRequest>,
-        ) -> std::result::Result<
+        ) -> impl Future<Output = std::result::Result<
             tonic::Response<super::RaiseFeatureLevelResponse>,
             tonic::Status,
-        >;
+        >> + std::marker::Send;
     }
     /// Cluster administration: nodes, shards (Raft groups), replica placement and leadership.
     #[derive(Debug)]
@@ -14925,6 +16078,14 @@ pub mod cluster_server {
                         })
                     })
                 }
+                "/kontiki.v1.Cluster/Diagnose" => {
+                    server.serve(req, decode::<super::DiagnoseRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Cluster>::diagnose(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
+                }
                 "/kontiki.v1.Cluster/AddNode" => {
                     server.serve(req, decode::<super::AddNodeRequest>, |inner, request| {
                         Box::pin(async move {
@@ -14977,6 +16138,46 @@ pub mod cluster_server {
                     server.serve(req, decode::<super::RebalanceRequest>, |inner, request| {
                         Box::pin(async move {
                             let call = <T as Cluster>::rebalance(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
+                }
+                "/kontiki.v1.Cluster/MovePartition" => {
+                    server.serve(req, decode::<super::MovePartitionRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Cluster>::move_partition(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
+                }
+                "/kontiki.v1.Cluster/ListPartitionMoves" => {
+                    server.serve(req, decode::<super::ListPartitionMovesRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Cluster>::list_partition_moves(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
+                }
+                "/kontiki.v1.Cluster/CancelPartitionMoves" => {
+                    server.serve(req, decode::<super::CancelPartitionMovesRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Cluster>::cancel_partition_moves(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
+                }
+                "/kontiki.v1.Cluster/RebalancePartitions" => {
+                    server.serve(req, decode::<super::RebalancePartitionsRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Cluster>::rebalance_partitions(&inner, typed_request(request));
+                            erased_response(call.await)
+                        })
+                    })
+                }
+                "/kontiki.v1.Cluster/SetAutopilot" => {
+                    server.serve(req, decode::<super::SetAutopilotRequest>, |inner, request| {
+                        Box::pin(async move {
+                            let call = <T as Cluster>::set_autopilot(&inner, typed_request(request));
                             erased_response(call.await)
                         })
                     })
