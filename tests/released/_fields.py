@@ -34,6 +34,7 @@ TRANSIENT = re.compile(
 # The fields that the changelog lists as deleted, by the start of their request.
 DELETED = {
     "": re.compile(r"\$\.access\.(certificate_administrators|token_split_roles) "),
+    "kontiki config print": re.compile(r"\$\.amqp\.linger_ms "),
     "GET /api/access/check?": re.compile(r"\$\.(basis|role|rule)\b"),
 }
 

@@ -36,7 +36,7 @@ def use_conditions_and_feed(cluster: Cluster) -> Rows:
     ]:
         result = cluster.run(*command.split(), data=data)
         yield from flatten(f"accepted.{name}", result.returncode == 0)
-    received = cluster.json_text("queue receive fed --wait-ms 20s --ack")
+    received = cluster.json_text("queue receive fed --wait 20s --ack")
     yield from flatten("fed", "fresh" in received)
 
 
@@ -44,5 +44,5 @@ def commit_prepared(cluster: Cluster) -> Rows:
     before = cluster.json_text("queue peek prepared")
     yield from flatten("prepared.before", "decided" in before)
     cluster.command("transaction", "commit", cluster.fixture("transaction"))
-    after = cluster.json_text("queue receive prepared --wait-ms 20s")
+    after = cluster.json_text("queue receive prepared --wait 20s")
     yield from flatten("prepared.after", "decided" in after)

@@ -28,6 +28,7 @@ import _level8
 import _level10
 import _native
 from _cluster import TIMEOUT_S, Cluster
+from _lagging import FIXTURES, FLOOR
 from _rows import Rows, differences
 from harness import Failure
 
@@ -44,7 +45,6 @@ RELEASES = {
 }
 # The feature level that the steps of a module need.
 MODULE_LEVELS = {_level8.__name__: 8, _level10.__name__: 10}
-FIXTURES = Path(__file__).resolve().parents[1] / "it" / "released"
 WAYS = ["stored", "power-cut", "backup"]
 DIFFERENCES_SHOWN_MAX = 30
 
@@ -151,6 +151,12 @@ def check_fields(cluster: Cluster) -> list[str]:
     return _fields.check(cluster)
 
 
+def check_level(cluster: Cluster) -> None:
+    """A cluster raises itself to the floor before it is ready, and no further."""
+    if (level := cluster.json("cluster describe")["feature_level"]) != FLOOR:
+        raise Failure(f"the level is {level} instead of {FLOOR}")
+
+
 def continue_backup(cluster: Cluster, backup: list[str]) -> None:
     """Adds an incremental backup to those that the release made of the same cluster."""
     unpack(cluster.fixtures, "backup", cluster.folder)
@@ -178,7 +184,9 @@ def check(fixtures: Path, way: str, folder: Path) -> str:
     with cluster:
         if cluster.is_restored:
             cluster.command("backup", "restore", *backup)
-        elif way == "stored" and RELEASES[fixtures.name] >= 9:
+        else:
+            check_level(cluster)
+        if way == "stored" and RELEASES[fixtures.name] >= 9:
             continue_backup(cluster, backup)
         rows = read_rows(cluster, STEPS)
         # This changes data that the steps read.

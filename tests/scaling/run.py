@@ -23,8 +23,10 @@ CHECKS = {
     "clients-kills": client_checks.check_kills,
     "clients-loss": client_checks.check_loss,
     "upgrade": upgrade.check_upgrade,
+    "upgrade-old-level": upgrade.check_old_level,
     "upgrade-dispatch": dispatch_upgrade.check_upgrade,
     "upgrade-shares": share_upgrade.check_upgrade,
+    "older-peers": upgrade.check_older_peers,
     "architectures": upgrade.check_architectures,
     "pause": measurements.check_pause,
     "balance": measurements.check_balance,
@@ -71,6 +73,7 @@ def main() -> int:
             flag, type=int, default=default, metavar="N", help=f"{text} ({default})"
         )
     parser.add_argument("--earlier", type=Path, metavar="BINARY", help="upgrade: the old release")
+    parser.add_argument("--oldest", type=Path, metavar="BINARY", help="the release before that")
     parser.add_argument("--foreign", type=Path, metavar="BINARY", help="see scripts/arm")
     parser.add_argument("--keep", type=Path, metavar="DIR", help="save the logs of failed checks")
     options = parser.parse_intermixed_args()

@@ -4,18 +4,23 @@ import re
 import subprocess
 from argparse import Namespace
 from collections.abc import Sequence
+from contextlib import closing
+from http.client import HTTPConnection
 from pathlib import Path
 
-from _cluster import Cluster
+from _cluster import TIMEOUT_S, Cluster
 from _flows import Flow, account, progress, running
 from checks import equal, require
 from client_checks import create_flows
-from harness import KONTIKI
+from harness import KONTIKI, wait_until
 from network import Skipped
+
+# The exit status of a node that cannot use its data directory.
+CANNOT_OPEN = 12
 
 
 class MixedCluster(Cluster):
-    """Each node runs its own binary. Commands use the current one."""
+    """Each node runs its own binary. Commands use `binary`, by default the current one."""
 
     def __init__(self, directory: Path, earlier: str) -> None:
         super().__init__(directory)
@@ -27,6 +32,17 @@ class MixedCluster(Cluster):
     def level(self) -> int:
         return int(self.json("cluster describe")["feature_level"])
 
+    def wait_until_ready(self, node: int) -> None:
+        """A node of a cluster below the floor is ready only after it has raised the level."""
+
+        def is_ready() -> bool:
+            self.check_running()
+            with closing(HTTPConnection(self.address("http", node), timeout=TIMEOUT_S)) as http:
+                http.request("GET", "/readyz")
+                return http.getresponse().status == 200
+
+        wait_until(is_ready, f"node {node} to be ready", TIMEOUT_S, 0.2, retry_on=(OSError,))
+
     def replace(self, node: int, binary: str, flows: Sequence[Flow]) -> None:
         """Restarts a node as the manual says, with traffic while it is down and afterwards."""
         program = self.running.pop(node)
@@ -34,6 +50,7 @@ class MixedCluster(Cluster):
         progress(flows)
         self.binaries[node] = binary
         self.start_node(node)
+        self.wait_until_ready(node)
         self.wait_until_healthy()
         # Each release must also lead while the other follows.
         self.rebalance()
@@ -50,6 +67,23 @@ def newest_level(binary: str) -> int:
     return int(level)
 
 
+def upgrade_with_rollback(cluster: MixedCluster, earlier: str, flows: Sequence[Flow]) -> None:
+    floor = newest_level(earlier)
+    for step, binary in ("upgrade", KONTIKI), ("rollback", earlier), ("upgrade", KONTIKI):
+        for node in cluster.binaries:
+            cluster.replace(node, binary, flows)
+            if earlier in cluster.binaries.values():
+                cluster.run("cluster", "raise-feature-level")
+            equal(step, f"the level after node {node}", cluster.level(), floor)
+        print(f"  finished the {step}")
+    level = cluster.json("cluster raise-feature-level")["feature_level"]
+    equal("raise", "the level", level, newest_level(KONTIKI))
+    print(f"  raised the level from {floor} to {level}")
+    # Each node also starts from data of the new level.
+    for node in cluster.binaries:
+        cluster.replace(node, KONTIKI, flows)
+
+
 def check_upgrade(directory: Path, options: Namespace) -> None:
     if not options.earlier:
         raise Skipped("needs --earlier, the binary of an earlier release")
@@ -57,22 +91,60 @@ def check_upgrade(directory: Path, options: Namespace) -> None:
     require(version(earlier) != version(KONTIKI), "start", "both binaries have the same version")
     with MixedCluster(directory, earlier) as cluster:
         cluster.add_nodes(3)
-        first_level, flows = cluster.level(), create_flows(cluster)
-        equal("start", "the level", first_level, newest_level(earlier))
+        flows = create_flows(cluster)
+        equal("start", "the level", cluster.level(), newest_level(earlier))
         with running(flows):
-            for step, binary in ("upgrade", KONTIKI), ("rollback", earlier), ("upgrade", KONTIKI):
-                for node in cluster.binaries:
-                    cluster.replace(node, binary, flows)
-                    if earlier in cluster.binaries.values():
-                        cluster.run("cluster", "raise-feature-level")
-                    equal(step, f"the level after node {node}", cluster.level(), first_level)
-                print(f"  finished the {step}")
-            level = cluster.json("cluster raise-feature-level")["feature_level"]
-            equal("raise", "the level", level, newest_level(KONTIKI))
-            print(f"  raised the level from {first_level} to {level}")
-            # Each node also starts from data of the new level.
+            upgrade_with_rollback(cluster, earlier, flows)
+        account(flows)
+
+
+def check_old_level(directory: Path, options: Namespace) -> None:
+    """The earlier release has taken over a cluster, and nobody has raised its level."""
+    if not (options.earlier and options.oldest):
+        raise Skipped("needs --earlier, and --oldest, the binary of the release before that")
+    earlier, oldest = str(options.earlier.resolve()), str(options.oldest.resolve())
+    old_level = newest_level(oldest)
+    require(old_level < newest_level(earlier), "start", "--oldest has the level of --earlier")
+    with MixedCluster(directory, oldest) as cluster:
+        # The current command line does not support the oldest servers.
+        cluster.binary = earlier
+        cluster.add_nodes(3)
+        flows = create_flows(cluster)
+        with running(flows):
             for node in cluster.binaries:
-                cluster.replace(node, KONTIKI, flows)
+                cluster.replace(node, earlier, flows)
+            equal("takeover", "the level", cluster.level(), old_level)
+            cluster.binary = KONTIKI
+            # The first new node raises the level to the floor, which the earlier release supports.
+            upgrade_with_rollback(cluster, earlier, flows)
+        account(flows)
+
+
+def check_older_peers(directory: Path, options: Namespace) -> None:
+    """A node that skips a release exits beside running peers, and leaves its data usable."""
+    if not options.oldest:
+        raise Skipped("needs --oldest, the binary of a release before the previous one")
+    oldest = str(options.oldest.resolve())
+    with MixedCluster(directory, oldest) as cluster:
+        cluster.binary = oldest
+        cluster.add_nodes(3)
+        level, flows = cluster.level(), create_flows(cluster)
+        with running(flows):
+            progress(flows, 40)
+            equal("upgrade", "the exit status of the old node", cluster.running.pop(3).stop(), 0)
+            cluster.binaries[3] = KONTIKI
+            cluster.start_node(3)
+            with cluster.running.pop(3) as refused:
+                status = refused.process.wait(TIMEOUT_S)
+            equal("upgrade", "the exit status of the new node", status, CANNOT_OPEN)
+            output = refused.output()
+            require("stop all nodes" in output, "upgrade", f"no advice in: {output[-2000:]}")
+            cluster.binaries[3] = oldest
+            cluster.start_node(3)
+            cluster.wait_until_healthy()
+            # Without node 1, every write needs node 3.
+            cluster.replace(1, oldest, flows)
+            equal("rollback", "the level", cluster.level(), level)
         account(flows)
 
 
