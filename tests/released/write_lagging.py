@@ -84,11 +84,14 @@ def let_expire() -> None:
 
 
 def write_spared(cluster: Release) -> None:
-    """Below level 3, a changed setting does not apply to stored messages."""
+    """Below level 3, these changes of settings do not apply to the stored messages."""
     for queue, (settings, changed) in SPARED_QUEUES.items():
         cluster.create(queue, settings)
         for body in SPARED_BODIES:
             cluster.call(f"queue send {queue} {body}")
+        if "time_to_live_ms" in changed:
+            # It would still apply to messages that have never been delivered.
+            cluster.settle("release", queue, len(SPARED_BODIES))
         cluster.alter(queue, changed)
     cluster.call(f"topic create {SPARED_TOPIC} --set=retention_ms=-1")
     cluster.call(f"produce {SPARED_TOPIC}", "\n".join(SPARED_BODIES) + "\n")
