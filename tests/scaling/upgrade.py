@@ -72,9 +72,10 @@ def upgrade_with_rollback(cluster: MixedCluster, earlier: str, flows: Sequence[F
     for step, binary in ("upgrade", KONTIKI), ("rollback", earlier), ("upgrade", KONTIKI):
         for node in cluster.binaries:
             cluster.replace(node, binary, flows)
+            equal(step, f"the level after node {node}", cluster.level(), floor)
             if earlier in cluster.binaries.values():
                 cluster.run("cluster", "raise-feature-level")
-            equal(step, f"the level after node {node}", cluster.level(), floor)
+                equal(step, "the level after a premature raise", cluster.level(), floor)
         print(f"  finished the {step}")
     level = cluster.json("cluster raise-feature-level")["feature_level"]
     equal("raise", "the level", level, newest_level(KONTIKI))
