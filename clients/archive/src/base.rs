@@ -200,7 +200,7 @@ mod tests {
 
     use super::*;
     use crate::draft::Draft;
-    use crate::manifest::{ShardFiles, path};
+    use crate::manifest::ShardFiles;
 
     const WEEK: Duration = Duration::from_secs(7 * 86_400);
 

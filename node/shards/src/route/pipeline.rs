@@ -12,7 +12,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use kontiki_proto::node::ProposeRequest;
 use kontiki_raft::{CommitTime, Expiry, Sequence, Shard, Timing};
-use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::partition;
 use kontiki_state::shard::{Command, Skipped, decode_outcome};
 use kontiki_storage::id::{NodeId, ShardId};

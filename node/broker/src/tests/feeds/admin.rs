@@ -10,7 +10,8 @@ use super::*;
 use crate::diagnosis::Query;
 use crate::feeds::{FeedFilter, NewOwner, TextMatch};
 use crate::subscriptions::{SubscribeParams, candidate_topics, compile_pattern, matching_topics};
-use crate::tests::routes::{ann, authenticator, rule};
+use crate::tests::logins::authenticator;
+use crate::tests::routes::{ann, rule};
 use crate::transactions::unit::{Unit, UnitWrite};
 use crate::{Code, Kind, Listener, Protocol};
 
