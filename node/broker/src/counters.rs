@@ -233,16 +233,11 @@ impl Verb {
         }
     }
 
-    /// Whether the request helps an operator to find and replace a node that an upgrade waits for.
+    /// Whether the request helps an operator to repair the node or shard that an upgrade waits for.
     pub(crate) fn works_below_floor(self) -> bool {
-        matches!(
-            self,
-            Self::DescribeCluster
-                | Self::Metadata
-                | Self::WhoAmI
-                | Self::AddNode
-                | Self::RemoveNode
-        )
+        let is_query = matches!(self, Self::DescribeCluster | Self::Metadata | Self::WhoAmI);
+        is_query
+            || matches!(self, Self::AddNode | Self::RemoveNode | Self::KeepNode | Self::MoveShard)
     }
 
     /// Returns the kind of object that the request changes; `None` for reads and message traffic.

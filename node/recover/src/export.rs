@@ -26,8 +26,11 @@ pub(crate) async fn export(
     let stored = states.filter_map(|state| state.machine.feature_level()).max().unwrap_or_default();
     // Repairs can leave rows that the directories' own level lacks, such as gaps in a log. At the
     // floor, a restore would not spare the oldest data from limits that were lowered earlier.
-    let level =
-        if stored.needs_sparing() { FeatureLevel::NEWEST } else { stored.max(FeatureLevel::FLOOR) };
+    let level = if stored.needs_sparing() {
+        FeatureLevel::SPARING_RAISES
+    } else {
+        stored.max(FeatureLevel::FLOOR)
+    };
     let header = BeginBackupResponse {
         backup_id: Bytes::copy_from_slice(&backup_id),
         cluster_id: directories.cluster_id.clone(),

@@ -41,6 +41,8 @@ impl FeatureLevel {
     /// A shard that is raised to this level or a later one spares stored messages as
     /// [`RaiseSparing`](crate::partition::Command::RaiseSparing) does.
     pub const SPARING_RAISES: Self = Self(12);
+    /// The feature level that every member must support for a fenced cluster to reach the floor.
+    pub const FENCED_RAISES: Self = Self(12);
     /// The newest level that this release supports.
     pub const NEWEST: Self = Self(12);
 

@@ -235,7 +235,7 @@ struct Inner {
     autopilot: autopilot::Autopilot,
     health: health::Health,
     member_state: Mutex<MemberState>,
-    /// The reason why the node has not joined a cluster yet.
+    /// The reason why the node has not joined a cluster yet, or that has not reached the floor.
     wait_reason: Mutex<String>,
     /// Whether the replicas on disk have been opened, or are being opened.
     opened: AtomicBool,

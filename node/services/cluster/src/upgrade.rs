@@ -14,8 +14,8 @@ use crate::Cluster;
 
 /// The major and minor version of the release that introduced the floor.
 const FLOOR_RELEASE: [u32; 2] = [0, 3];
-/// The same for the first release that applies [`partition::Command::RaiseSparing`].
-const SPARING_RELEASE: [u32; 2] = [0, 4];
+/// The same for the first release that can raise a cluster which [`needs_full_stop`].
+const FULL_STOP_RELEASE: [u32; 2] = [0, 4];
 
 /// The advice for a cluster that cannot reach the floor.
 pub(crate) const ADVICE: &str = "start every node with this release. If one is lost, start an \
@@ -34,6 +34,11 @@ impl Cluster {
         while !catalog.is_at_floor() {
             if let Some(reason) = self.try_raise().await?.filter(|it| *it != logged) {
                 tracing::info!(reason, "waiting to raise the feature level");
+                self.0
+                    .wait_reason
+                    .lock()
+                    .expect("nothing panics under this lock")
+                    .clone_from(&reason);
                 logged = reason;
             }
             let _ = tokio::time::timeout(self.0.options.check_interval(), versions.changed()).await;
@@ -49,32 +54,33 @@ impl Cluster {
         }
         // A replica that replays an old log also passes through old levels.
         let current = node.catalog_barrier(node.default_deadline()).await;
-        let (needs_sparing, obstacle) = self.with_catalog(|it| (needs_sparing(it), obstacle(it)));
+        let (is_full_stop, obstacle) = self.with_catalog(|it| (needs_full_stop(it), obstacle(it)));
         if node.catalog.is_at_floor() {
             return Ok(None);
         }
         if let Some(obstacle) = obstacle {
-            let is_sparing = needs_sparing && current.is_ok();
-            let oldest = if is_sparing { SPARING_RELEASE } else { FLOOR_RELEASE };
+            let is_certain = is_full_stop && current.is_ok();
+            let oldest = if is_certain { FULL_STOP_RELEASE } else { FLOOR_RELEASE };
             self.refuse_peers_before(oldest).await?;
             return Ok(Some(format!("{obstacle}: {ADVICE}")));
         }
         let raised = match current {
-            Ok(()) => self.raise(needs_sparing).await,
+            Ok(()) => self.raise().await,
             Err(error) => Err(error),
         };
         Ok(raised.err().map(|error| error.detail))
     }
 
-    async fn raise(&self, needs_sparing: bool) -> Result<(), Error> {
+    async fn raise(&self) -> Result<(), Error> {
         let (node, level) = (&self.0.shards, FeatureLevel::FLOOR);
         tracing::info!(%level, "raising the feature level");
-        let command = &match needs_sparing {
+        let command = &match self.with_catalog(needs_sparing) {
             true => partition::Command::RaiseSparing { level },
             false => partition::Command::RaiseLevel { level },
         };
         let raise = |shard| async move {
-            raise_shard(node, shard, command.clone()).await?;
+            let raised = raise_shard(node, shard, command.clone()).await;
+            raised.map_err(|error| error.about(format_args!("shard {shard}")))?;
             tracing::info!(%shard, "raised a shard");
             Ok::<_, Error>(())
         };
@@ -105,9 +111,9 @@ impl Cluster {
             older_peer(&older)
         } else {
             format!(
-                "node {} runs version {}, which would delete messages if this cluster's old data \
-                 were upgraded beside it: stop all nodes, then start all with this release. The \
-                 data is intact",
+                "node {} runs version {}, which cannot upgrade data that is this old, or fenced \
+                 by a planned switch: stop all nodes, then start all with this release. The data \
+                 is intact",
                 older.node_id, older.version
             )
         };
@@ -138,14 +144,20 @@ fn needs_sparing(catalog: &Catalog) -> bool {
     catalog.cluster().is_some_and(|cluster| cluster.feature_level.needs_sparing())
 }
 
+/// Whether the floor's release would apply the raise differently.
+fn needs_full_stop(catalog: &Catalog) -> bool {
+    needs_sparing(catalog) || catalog.fence().is_some()
+}
+
 /// Names the members that have not announced a release which can apply the raise. It is never
 /// forced, because the oldest releases would apply later commands differently instead of exiting.
 pub(crate) fn obstacle(catalog: &Catalog) -> Option<String> {
-    let is_sparing = needs_sparing(catalog);
-    let can_apply =
-        |newest| newest > FeatureLevel::FLOOR || !is_sparing && newest == FeatureLevel::FLOOR;
+    let needed = match needs_full_stop(catalog) {
+        true => FeatureLevel::FENCED_RAISES.max(FeatureLevel::SPARING_RAISES),
+        false => FeatureLevel::FLOOR,
+    };
     let members = catalog.nodes().filter(|node| node.state != NodeState::Removed);
-    let awaited = members.filter(|node| !can_apply(node.spec.features.newest));
+    let awaited = members.filter(|node| node.spec.features.newest < needed);
     let names: Vec<String> = awaited.map(|node| format!("node {}", node.spec.node)).collect();
     let names = Some(names).filter(|names| !names.is_empty())?.join(" and ");
     Some(format!("the cluster has not heard that {names} runs this release"))

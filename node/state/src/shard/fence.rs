@@ -4,7 +4,7 @@ use kontiki_storage::key::{self, Space};
 use kontiki_storage::{Error, Family, View, WriteBatch};
 
 use super::{Command, Outcome, Reply, ShardMachine};
-use crate::catalog::{self, Catalog, FeatureLevel};
+use crate::catalog::{self, Catalog, FeatureLevel, NodeState};
 use crate::mutant::{self, Mutant};
 use crate::rejection::Rejection;
 use crate::restore::RestoreCommand;
@@ -55,7 +55,7 @@ pub(super) fn check(machine: &ShardMachine, command: &Command) -> Result<(), Rej
     let fence = match machine {
         ShardMachine::Catalog(catalog) => {
             check_next_backup(catalog, command)?;
-            catalog.fence()
+            catalog.fence().filter(|_| !is_raise_to_floor(catalog, command))
         }
         ShardMachine::Partitions(_, _, fence, _) => fence.as_ref().filter(|it| it.is_active()),
         ShardMachine::Restoring(..) => None,
@@ -77,6 +77,15 @@ fn check_next_backup(catalog: &Catalog, command: &Command) -> Result<(), Rejecti
         return Err(Rejection::NotRestorable(text.to_owned()));
     }
     Ok(())
+}
+
+/// A fenced cluster must reach the floor, or it could neither be read nor finish its switch. Earlier
+/// releases refuse that raise, so no member may run one.
+fn is_raise_to_floor(catalog: &Catalog, command: &Command) -> bool {
+    let raise = catalog::Command::SetFeatureLevel { level: FeatureLevel::FLOOR };
+    let mut members = catalog.nodes().filter(|node| node.state != NodeState::Removed);
+    matches!(command, Command::Catalog(command) if *command == raise)
+        && members.all(|node| node.spec.features.newest >= FeatureLevel::FENCED_RAISES)
 }
 
 /// Whether a command only keeps this cluster running, so that the standby does not need it.

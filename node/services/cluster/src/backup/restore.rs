@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use futures_util::future::try_join_all;
+use futures_util::future::{join, try_join_all};
 use kontiki_proto::node::snapshot_part::Row;
 use kontiki_raft::checksum;
 use kontiki_shards::{Code, Error, Kind, boxed};
@@ -82,7 +82,9 @@ impl Backups {
                 cluster.shard_count
             ));
         }
-        let required_level = FeatureLevel(feature_level);
+        let level = FeatureLevel(feature_level);
+        let required_level =
+            if level.needs_sparing() { FeatureLevel::SPARING_RAISES } else { level };
         if let Err(error) = cluster.feature_level.require(required_level, "restoring this backup") {
             return conflict(error.to_string());
         }
@@ -186,9 +188,16 @@ impl Backups {
         parts: u64,
         era: Option<NewEra>,
     ) -> Result<(), Error> {
-        self.propose_restore(shard, RestoreCommand::Finish { backup, parts, era }).await?;
-        let raise = partition::Command::RaiseLevel { level: self.node.feature_level() };
-        self.node.call_partitions_default(shard, raise).await.map(drop)
+        let command = partition::Command::RaiseLevel { level: self.node.feature_level() };
+        let raise = || self.node.call_partitions_default(shard, command.clone());
+        // Clients are admitted already, so the raise is queued directly behind the last step.
+        let finish = self.propose_restore(shard, RestoreCommand::Finish { backup, parts, era });
+        let (finished, raised) = join(finish, raise()).await;
+        finished?;
+        if raised.is_err() {
+            raise().await?;
+        }
+        Ok(())
     }
 
     /// Keeps tokens and certificates from reaching restored users, at a feature level at which the

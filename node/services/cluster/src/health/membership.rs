@@ -7,7 +7,9 @@ impl Cluster {
     pub(super) fn upgrade_problem(&self, since_ms: i64) -> Option<Problem> {
         self.0.shards.catalog.require_floor().err()?;
         let obstacle = self.with_catalog(|it| it.cluster().map(|_| upgrade::obstacle(it)))?;
-        let reason = obstacle.unwrap_or_else(|| "not all shards are raised yet".to_owned());
+        let last_error =
+            || self.0.wait_reason.lock().expect("nothing panics under this lock").clone();
+        let reason = obstacle.unwrap_or_else(last_error);
         let text = format!("no client is served until the old data is upgraded: {reason}");
         Some(Problem { since_ms, ..problem(ProblemKind::UpgradeWaiting, text, upgrade::ADVICE) })
     }

@@ -103,6 +103,7 @@ pub struct ConsumerStats {
 #[derive(Debug)]
 pub struct ConsumerRegistry {
     pub(crate) term: u64,
+    /// Since when consumers without a stored row have had time to reconnect.
     started_at: Instant,
     pub(crate) rules: ConsumerRules,
     consumers: HashMap<Arc<str>, Consumer>,
@@ -241,13 +242,16 @@ impl ConsumerRegistry {
         self.evict(now);
         let ConsumerRules { exclusive, auto_delete, timeout, expires, .. } = self.rules;
         let ConsumerSummary { is_stored, count, reconnect_until_ms, .. } = self.stored;
+        // An old queue has no rows for the consumers that it had before it was adopted.
+        let has_unknown = !is_stored && state.leased > 0;
+        if has_unknown {
+            (self.started_at, self.last_used) = (now, now);
+        }
         let may_reconnect = now < self.started_at + timeout.max(RECONNECT_MIN);
         // The stored deadline may have passed while the whole cluster was down.
         let is_awaited = reconnect_until_ms.is_some_and(|it| time_ms < it || may_reconnect);
         // A receive without an id has no row if it began before the settings were changed.
         let has_anonymous = self.consumers.get("").is_some_and(|it| it.waiting > 0);
-        // An old queue has no rows for the consumers that it had before it was adopted.
-        let has_unknown = !is_stored && state.leased > 0;
         let is_abandoned = !is_stored
             && !may_reconnect
             && label.unwrap_or(!self.had_unregistered && state.totals.acquired > 0);

@@ -58,6 +58,9 @@ fn a_queue_without_stored_consumers_stays_while_a_message_is_leased() {
     let (mut registry, now) = registry(auto_delete());
     let state = QueueState { leased: 1, ..unattended(false, 1) };
     assert_eq!(registry.sweep(now + RECONNECT_MIN, 0, &state, Some(true)), None);
+    let mut settled = |after| registry.sweep(now + after, 0, &unattended(false, 1), Some(true));
+    assert_eq!(settled(RECONNECT_MIN), None, "the consumer may receive again");
+    assert_eq!(settled(RECONNECT_MIN * 100), Some(DeleteReason::LastConsumerLeft));
 }
 
 #[test]

@@ -93,6 +93,18 @@ fn a_catalog_is_fenced_for_one_standby_and_its_backup_is_not() {
 }
 
 #[test]
+fn a_fenced_catalog_reaches_the_floor_only_without_earlier_releases() {
+    let mut old = bootstrapped_at("old", FeatureLevel(10));
+    let raise = |level| C::SetFeatureLevel { level };
+    let mut earlier = spec(1, 1, None);
+    earlier.features.newest = FeatureLevel::FLOOR;
+    steps(&mut old, &[fence(1, Fencing), C::UpdateNode(earlier).into()]);
+    assert_fenced(&mut old, raise(FeatureLevel::FLOOR));
+    steps(&mut old, &[C::UpdateNode(spec(1, 1, None)).into(), raise(FeatureLevel::FLOOR).into()]);
+    assert_fenced(&mut old, raise(FeatureLevel::NEWEST));
+}
+
+#[test]
 fn a_standby_accepts_only_with_a_backup_from_after_the_fence_and_then_keeps_it() {
     let (mut old, mut new, mut other) = (catalog(), bootstrapped("new"), bootstrapped("other"));
     for (backup, phase) in [(1, Fencing), (2, Fenced)] {
