@@ -26,25 +26,23 @@ class _UserOrigin:
 class _UserOriginEnumTypeWrapper(google.protobuf.internal.enum_type_wrapper._EnumTypeWrapper[_UserOrigin.ValueType], builtins.type):
     DESCRIPTOR: google.protobuf.descriptor.EnumDescriptor
     USER_ORIGIN_UNSPECIFIED: _UserOrigin.ValueType  # 0
-    """The node runs an older release."""
     USER_ORIGIN_LOCAL: _UserOrigin.ValueType  # 1
     """It does not. Setting a password makes a user local."""
     USER_ORIGIN_EXTERNAL: _UserOrigin.ValueType  # 2
     """It does. A user that is created without a password is external."""
     USER_ORIGIN_UNKNOWN: _UserOrigin.ValueType  # 3
-    """The user may have lost a password in a restore. From feature level 11, it counts as local."""
+    """The user may have lost a password in a restore. It counts as local."""
 
 class UserOrigin(_UserOrigin, metaclass=_UserOriginEnumTypeWrapper):
     """Determines whether a token with a user's name gets the user's rights."""
 
 USER_ORIGIN_UNSPECIFIED: UserOrigin.ValueType  # 0
-"""The node runs an older release."""
 USER_ORIGIN_LOCAL: UserOrigin.ValueType  # 1
 """It does not. Setting a password makes a user local."""
 USER_ORIGIN_EXTERNAL: UserOrigin.ValueType  # 2
 """It does. A user that is created without a password is external."""
 USER_ORIGIN_UNKNOWN: UserOrigin.ValueType  # 3
-"""The user may have lost a password in a restore. From feature level 11, it counts as local."""
+"""The user may have lost a password in a restore. It counts as local."""
 global___UserOrigin = UserOrigin
 
 class _Right:
@@ -69,7 +67,7 @@ class _RightEnumTypeWrapper(google.protobuf.internal.enum_type_wrapper._EnumType
     """All permissions."""
     RIGHT_BROWSE: _Right.ValueType  # 8
     """See contents without consuming them: peek at, scan and find a queue's messages, and read topics
-    and schemas. Implied by RIGHT_READ, and denied with it. Requires feature level 9.
+    and schemas. Implied by RIGHT_READ, and denied with it.
     """
 
 class Right(_Right, metaclass=_RightEnumTypeWrapper):
@@ -91,7 +89,7 @@ RIGHT_ALL: Right.ValueType  # 7
 """All permissions."""
 RIGHT_BROWSE: Right.ValueType  # 8
 """See contents without consuming them: peek at, scan and find a queue's messages, and read topics
-and schemas. Implied by RIGHT_READ, and denied with it. Requires feature level 9.
+and schemas. Implied by RIGHT_READ, and denied with it.
 """
 global___Right = Right
 
@@ -147,9 +145,9 @@ class _ResourceKindEnumTypeWrapper(google.protobuf.internal.enum_type_wrapper._E
     RESOURCE_KIND_ACCESS: _ResourceKind.ValueType  # 7
     """Users, roles and rules. The resource name is `access`."""
     RESOURCE_KIND_TRANSACTION: _ResourceKind.ValueType  # 8
-    """A Kafka transactional id or an idempotency key. Requires feature level 8."""
+    """A Kafka transactional id or an idempotency key."""
     RESOURCE_KIND_SUBJECT: _ResourceKind.ValueType  # 9
-    """A subject of the schema registry. Requires feature level 8."""
+    """A subject of the schema registry."""
 
 class ResourceKind(_ResourceKind, metaclass=_ResourceKindEnumTypeWrapper):
     """The type of a resource: the values of `ThingKind`, with the same numbers, and newer ones.
@@ -168,9 +166,9 @@ RESOURCE_KIND_CLUSTER: ResourceKind.ValueType  # 6
 RESOURCE_KIND_ACCESS: ResourceKind.ValueType  # 7
 """Users, roles and rules. The resource name is `access`."""
 RESOURCE_KIND_TRANSACTION: ResourceKind.ValueType  # 8
-"""A Kafka transactional id or an idempotency key. Requires feature level 8."""
+"""A Kafka transactional id or an idempotency key."""
 RESOURCE_KIND_SUBJECT: ResourceKind.ValueType  # 9
-"""A subject of the schema registry. Requires feature level 8."""
+"""A subject of the schema registry."""
 global___ResourceKind = ResourceKind
 
 class _LoginKind:
@@ -262,7 +260,7 @@ class CreateUserRequest(google.protobuf.message.Message):
     ROLES_FIELD_NUMBER: builtins.int
     QUOTA_FIELD_NUMBER: builtins.int
     name: builtins.str
-    """1 to 255 bytes. A name with a colon needs feature level 8, and cannot have a password."""
+    """1 to 255 bytes. A name with a colon cannot have a password."""
     password: builtins.str
     """8 to 1,024 bytes. Empty: no password; the user authenticates with a certificate, token or
     access key.
@@ -462,7 +460,7 @@ class DeleteUserResponse(google.protobuf.message.Message):
     @property
     def paused_feeds(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
         """The user's feeds, which are now paused until they get another owner. Only those that the client
-        may describe. Older nodes omit it.
+        may describe. Release 0.3.0 omits it.
         """
 
     def __init__(
@@ -765,9 +763,7 @@ class AddRuleRequest(google.protobuf.message.Message):
     RULE_FIELD_NUMBER: builtins.int
     RESOURCE_KIND_FIELD_NUMBER: builtins.int
     resource_kind: global___ResourceKind.ValueType
-    """The resource type of the rule. `rule.kind` must be unset or have the same number. Set both
-    unless all nodes know this field: an older node would add a rule on all types.
-    """
+    """The resource type of the rule. `rule.kind` must be unset or have the same number."""
     @property
     def rule(self) -> global___Rule: ...
     def __init__(
@@ -856,7 +852,7 @@ class ListRulesResponse(google.protobuf.message.Message):
         created_ms: builtins.int
         """Creation time, in milliseconds since 1970."""
         resource_kind: global___ResourceKind.ValueType
-        """The resource type of the rule. Absent if the node predates this field: use `rule.kind`."""
+        """The resource type of the rule."""
         @property
         def rule(self) -> global___Rule: ...
         def __init__(

@@ -141,7 +141,7 @@ class AccessServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def SetUserOrigin(self, request, context):
-        """Declares whether a token with a user's name logs in as that user. Requires feature level 11.
+        """Declares whether a token with a user's name logs in as that user.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -55,7 +55,7 @@ class AccessStub:
         kontiki.v1.access_pb2.SetUserOriginRequest,
         kontiki.v1.access_pb2.SetUserOriginResponse,
     ]
-    """Declares whether a token with a user's name logs in as that user. Requires feature level 11."""
+    """Declares whether a token with a user's name logs in as that user."""
 
     DeleteUser: grpc.UnaryUnaryMultiCallable[
         kontiki.v1.access_pb2.DeleteUserRequest,
@@ -153,7 +153,7 @@ class AccessAsyncStub:
         kontiki.v1.access_pb2.SetUserOriginRequest,
         kontiki.v1.access_pb2.SetUserOriginResponse,
     ]
-    """Declares whether a token with a user's name logs in as that user. Requires feature level 11."""
+    """Declares whether a token with a user's name logs in as that user."""
 
     DeleteUser: grpc.aio.UnaryUnaryMultiCallable[
         kontiki.v1.access_pb2.DeleteUserRequest,
@@ -261,7 +261,7 @@ class AccessServicer(metaclass=abc.ABCMeta):
         request: kontiki.v1.access_pb2.SetUserOriginRequest,
         context: _ServicerContext,
     ) -> typing.Union[kontiki.v1.access_pb2.SetUserOriginResponse, collections.abc.Awaitable[kontiki.v1.access_pb2.SetUserOriginResponse]]:
-        """Declares whether a token with a user's name logs in as that user. Requires feature level 11."""
+        """Declares whether a token with a user's name logs in as that user."""
 
     @abc.abstractmethod
     def DeleteUser(

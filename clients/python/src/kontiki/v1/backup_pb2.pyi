@@ -39,9 +39,7 @@ class _SwitchStepEnumTypeWrapper(google.protobuf.internal.enum_type_wrapper._Enu
     cannot check that, and both clusters could otherwise accept writes.
     """
     SWITCH_STEP_FINISH: _SwitchStep.ValueType  # 5
-    """For the primary: record that the standby is promoted, after which LIFT fails. Optional, and
-    requires feature level 11.
-    """
+    """For the primary: record that the standby is promoted, after which LIFT fails. Optional."""
 
 class SwitchStep(_SwitchStep, metaclass=_SwitchStepEnumTypeWrapper): ...
 
@@ -59,9 +57,7 @@ SWITCH_STEP_LIFT: SwitchStep.ValueType  # 4
 cannot check that, and both clusters could otherwise accept writes.
 """
 SWITCH_STEP_FINISH: SwitchStep.ValueType  # 5
-"""For the primary: record that the standby is promoted, after which LIFT fails. Optional, and
-requires feature level 11.
-"""
+"""For the primary: record that the standby is promoted, after which LIFT fails. Optional."""
 global___SwitchStep = SwitchStep
 
 @typing.final
@@ -97,9 +93,7 @@ class BeginBackupResponse(google.protobuf.message.Message):
     paused_ms: builtins.int
     """Longest time for which writes were paused."""
     fenced_ms: builtins.int
-    """Set if a planned switch has fenced the cluster: the time since which its data has not changed.
-    Absent below feature level 11.
-    """
+    """Set if a planned switch has fenced the cluster: the time since which its data has not changed."""
     @property
     def shards(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___BackupShard]: ...
     def __init__(
@@ -245,14 +239,14 @@ class ReadBackupRequest(google.protobuf.message.Message):
     after: builtins.bytes
     """Resume after the row with this key; empty: start at the first row."""
     secrets: builtins.bool
-    """Keep the users' password hashes and access keys in the catalog's rows, for a standby. Requires
-    feature level 9 and the permission to alter access, and TLS if any user has a secret.
+    """Keep the users' password hashes and access keys in the catalog's rows, for a standby. Requires the
+    permission to alter access, and TLS if any user has a secret.
     """
     @property
     def known(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___KnownRange]:
         """For an incremental backup: up to 4,096 consecutive key ranges whose rows the caller has. The
         first begins after `after`, and the stream ends with the last. An unchanged range is reported
-        instead of its rows. Older nodes ignore this field, and send all remaining rows.
+        instead of its rows.
         """
 
     def __init__(
@@ -307,7 +301,7 @@ class BackupPart(google.protobuf.message.Message):
     last: builtins.bool
     """Whether this is the last part. A stream that ends without such a part was interrupted."""
     digest: builtins.bytes
-    """Identifies the rows in a later KnownRange. Empty for the catalog, and below feature level 9."""
+    """Identifies the rows in a later KnownRange. Empty for the catalog."""
     unchanged: builtins.int
     """If set, the part has no rows, and stands for the unchanged range with this index in `known`."""
     @property
@@ -556,7 +550,7 @@ class DescribeStandbyResponse(google.protobuf.message.Message):
 
     @property
     def switch_status(self) -> global___SwitchStatus:
-        """Also set if the cluster is no standby. Older nodes omit it."""
+        """Also set if the cluster is no standby."""
 
     def __init__(
         self,

@@ -131,7 +131,7 @@ class BackupServicer(object):
 
     def RecordBackup(self, request, context):
         """Reports that a backup has been stored completely. The metric kontiki_backup_last_seconds shows
-        the newest reported time. Requires feature level 8.
+        the newest reported time.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -163,8 +163,8 @@ class BackupServicer(object):
 
     def DescribeGrace(self, request, context):
         """FinishRestore and Mirrors.PromoteMirror begin a grace period of 24 hours, in which no retention
-        or expiry deletes the data. It and these calls require feature level 10. From level 11, a
-        planned switch that finishes within 10 minutes only protects queues from deletion as unused.
+        or expiry deletes the data. A planned switch that finishes within 10 minutes only protects
+        queues from deletion as unused.
 
         Returns one page of the topics and queues that are in a grace period, in name order.
         """
@@ -180,8 +180,7 @@ class BackupServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def DescribeStandby(self, request, context):
-        """A standby is a restore that moves on to newer backups until FinishRestore promotes it. These
-        calls require feature level 9.
+        """A standby is a restore that moves on to newer backups until FinishRestore promotes it.
 
         Returns the backup that a standby holds or is applying.
         """
@@ -214,7 +213,7 @@ class BackupServicer(object):
 
     def SwitchPrimary(self, request, context):
         """Takes one step of a planned switch from a primary to its standby. Each step is idempotent, and
-        fails with CONFLICT (code 294) if it does not fit the cluster's state. Requires feature level 10.
+        fails with CONFLICT (code 294) if it does not fit the cluster's state.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

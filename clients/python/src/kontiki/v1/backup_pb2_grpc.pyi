@@ -57,7 +57,7 @@ class BackupStub:
         kontiki.v1.backup_pb2.RecordBackupResponse,
     ]
     """Reports that a backup has been stored completely. The metric kontiki_backup_last_seconds shows
-    the newest reported time. Requires feature level 8.
+    the newest reported time.
     """
 
     BeginRestore: grpc.UnaryUnaryMultiCallable[
@@ -88,8 +88,8 @@ class BackupStub:
         kontiki.v1.backup_pb2.DescribeGraceResponse,
     ]
     """FinishRestore and Mirrors.PromoteMirror begin a grace period of 24 hours, in which no retention
-    or expiry deletes the data. It and these calls require feature level 10. From level 11, a
-    planned switch that finishes within 10 minutes only protects queues from deletion as unused.
+    or expiry deletes the data. A planned switch that finishes within 10 minutes only protects
+    queues from deletion as unused.
 
     Returns one page of the topics and queues that are in a grace period, in name order.
     """
@@ -104,8 +104,7 @@ class BackupStub:
         kontiki.v1.backup_pb2.DescribeStandbyRequest,
         kontiki.v1.backup_pb2.DescribeStandbyResponse,
     ]
-    """A standby is a restore that moves on to newer backups until FinishRestore promotes it. These
-    calls require feature level 9.
+    """A standby is a restore that moves on to newer backups until FinishRestore promotes it.
 
     Returns the backup that a standby holds or is applying.
     """
@@ -136,7 +135,7 @@ class BackupStub:
         kontiki.v1.backup_pb2.SwitchPrimaryResponse,
     ]
     """Takes one step of a planned switch from a primary to its standby. Each step is idempotent, and
-    fails with CONFLICT (code 294) if it does not fit the cluster's state. Requires feature level 10.
+    fails with CONFLICT (code 294) if it does not fit the cluster's state.
     """
 
 class BackupAsyncStub:
@@ -178,7 +177,7 @@ class BackupAsyncStub:
         kontiki.v1.backup_pb2.RecordBackupResponse,
     ]
     """Reports that a backup has been stored completely. The metric kontiki_backup_last_seconds shows
-    the newest reported time. Requires feature level 8.
+    the newest reported time.
     """
 
     BeginRestore: grpc.aio.UnaryUnaryMultiCallable[
@@ -209,8 +208,8 @@ class BackupAsyncStub:
         kontiki.v1.backup_pb2.DescribeGraceResponse,
     ]
     """FinishRestore and Mirrors.PromoteMirror begin a grace period of 24 hours, in which no retention
-    or expiry deletes the data. It and these calls require feature level 10. From level 11, a
-    planned switch that finishes within 10 minutes only protects queues from deletion as unused.
+    or expiry deletes the data. A planned switch that finishes within 10 minutes only protects
+    queues from deletion as unused.
 
     Returns one page of the topics and queues that are in a grace period, in name order.
     """
@@ -225,8 +224,7 @@ class BackupAsyncStub:
         kontiki.v1.backup_pb2.DescribeStandbyRequest,
         kontiki.v1.backup_pb2.DescribeStandbyResponse,
     ]
-    """A standby is a restore that moves on to newer backups until FinishRestore promotes it. These
-    calls require feature level 9.
+    """A standby is a restore that moves on to newer backups until FinishRestore promotes it.
 
     Returns the backup that a standby holds or is applying.
     """
@@ -257,7 +255,7 @@ class BackupAsyncStub:
         kontiki.v1.backup_pb2.SwitchPrimaryResponse,
     ]
     """Takes one step of a planned switch from a primary to its standby. Each step is idempotent, and
-    fails with CONFLICT (code 294) if it does not fit the cluster's state. Requires feature level 10.
+    fails with CONFLICT (code 294) if it does not fit the cluster's state.
     """
 
 class BackupServicer(metaclass=abc.ABCMeta):
@@ -309,7 +307,7 @@ class BackupServicer(metaclass=abc.ABCMeta):
         context: _ServicerContext,
     ) -> typing.Union[kontiki.v1.backup_pb2.RecordBackupResponse, collections.abc.Awaitable[kontiki.v1.backup_pb2.RecordBackupResponse]]:
         """Reports that a backup has been stored completely. The metric kontiki_backup_last_seconds shows
-        the newest reported time. Requires feature level 8.
+        the newest reported time.
         """
 
     @abc.abstractmethod
@@ -348,8 +346,8 @@ class BackupServicer(metaclass=abc.ABCMeta):
         context: _ServicerContext,
     ) -> typing.Union[kontiki.v1.backup_pb2.DescribeGraceResponse, collections.abc.Awaitable[kontiki.v1.backup_pb2.DescribeGraceResponse]]:
         """FinishRestore and Mirrors.PromoteMirror begin a grace period of 24 hours, in which no retention
-        or expiry deletes the data. It and these calls require feature level 10. From level 11, a
-        planned switch that finishes within 10 minutes only protects queues from deletion as unused.
+        or expiry deletes the data. A planned switch that finishes within 10 minutes only protects
+        queues from deletion as unused.
 
         Returns one page of the topics and queues that are in a grace period, in name order.
         """
@@ -368,8 +366,7 @@ class BackupServicer(metaclass=abc.ABCMeta):
         request: kontiki.v1.backup_pb2.DescribeStandbyRequest,
         context: _ServicerContext,
     ) -> typing.Union[kontiki.v1.backup_pb2.DescribeStandbyResponse, collections.abc.Awaitable[kontiki.v1.backup_pb2.DescribeStandbyResponse]]:
-        """A standby is a restore that moves on to newer backups until FinishRestore promotes it. These
-        calls require feature level 9.
+        """A standby is a restore that moves on to newer backups until FinishRestore promotes it.
 
         Returns the backup that a standby holds or is applying.
         """
@@ -408,7 +405,7 @@ class BackupServicer(metaclass=abc.ABCMeta):
         context: _ServicerContext,
     ) -> typing.Union[kontiki.v1.backup_pb2.SwitchPrimaryResponse, collections.abc.Awaitable[kontiki.v1.backup_pb2.SwitchPrimaryResponse]]:
         """Takes one step of a planned switch from a primary to its standby. Each step is idempotent, and
-        fails with CONFLICT (code 294) if it does not fit the cluster's state. Requires feature level 10.
+        fails with CONFLICT (code 294) if it does not fit the cluster's state.
         """
 
 def add_BackupServicer_to_server(servicer: BackupServicer, server: typing.Union[grpc.Server, grpc.aio.Server]) -> None: ...

@@ -57,6 +57,8 @@ class _ReplicaStateEnumTypeWrapper(google.protobuf.internal.enum_type_wrapper._E
     """The replica's node is unreachable."""
     REPLICA_STATE_REBUILDING: _ReplicaState.ValueType  # 4
     """The replica's data was lost or corrupt and is being rebuilt from the other replicas."""
+    REPLICA_STATE_HALTED: _ReplicaState.ValueType  # 5
+    """The replica has stopped, because applying a log entry panicked."""
 
 class ReplicaState(_ReplicaState, metaclass=_ReplicaStateEnumTypeWrapper): ...
 
@@ -71,6 +73,8 @@ REPLICA_STATE_UNREACHABLE: ReplicaState.ValueType  # 3
 """The replica's node is unreachable."""
 REPLICA_STATE_REBUILDING: ReplicaState.ValueType  # 4
 """The replica's data was lost or corrupt and is being rebuilt from the other replicas."""
+REPLICA_STATE_HALTED: ReplicaState.ValueType  # 5
+"""The replica has stopped, because applying a log entry panicked."""
 global___ReplicaState = ReplicaState
 
 class _AutopilotMode:
@@ -250,9 +254,7 @@ class ReplicaDescription(google.protobuf.message.Message):
     state: global___ReplicaState.ValueType
     behind_entries: builtins.int
     halted: builtins.bool
-    """Whether the replica has halted, because applying a log entry panicked. `state` is then
-    REPLICA_STATE_BEHIND, and `behind_entries` has its maximum value.
-    """
+    """Whether the replica has halted. Release 0.3.0 sets it with REPLICA_STATE_BEHIND."""
     def __init__(
         self,
         *,

@@ -151,7 +151,7 @@ class ClusterServicer(object):
         """Adds shards on the nodes with the fewest replicas, and waits until they serve. Existing
         partitions stay on their shards until RebalancePartitions moves them. Idempotent. Fails with
         INVALID (code 1330) if the cluster has more shards than `total`. After UNKNOWN (code 1332),
-        repeat the call to keep waiting. Requires feature level 8.
+        repeat the call to keep waiting.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -168,7 +168,7 @@ class ClusterServicer(object):
         """Starts moving a partition of a topic, a queue or an event store to another shard. The move runs
         in the background; ListPartitionMoves has its progress and outcome. If the partition is already
         moving to that shard, returns that move. Fails with CONFLICT (code 245) if it is moving to
-        another one, or if a node of the target lacks the space. Requires feature level 9.
+        another one, or if a node of the target lacks the space.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -190,16 +190,14 @@ class ClusterServicer(object):
 
     def RebalancePartitions(self, request, context):
         """Starts the moves that distribute the bytes and the number of partitions evenly across the
-        shards. At most 1,024 moves are unfinished at a time; repeat the call for the others. Requires
-        feature level 9.
+        shards. At most 1,024 moves are unfinished at a time; repeat the call for the others.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def SetAutopilot(self, request, context):
-        """Selects the replica moves that the cluster starts by itself. Running moves continue. Requires
-        feature level 9.
+        """Selects the replica moves that the cluster starts by itself. Running moves continue.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -75,7 +75,7 @@ class ClusterStub:
     """Adds shards on the nodes with the fewest replicas, and waits until they serve. Existing
     partitions stay on their shards until RebalancePartitions moves them. Idempotent. Fails with
     INVALID (code 1330) if the cluster has more shards than `total`. After UNKNOWN (code 1332),
-    repeat the call to keep waiting. Requires feature level 8.
+    repeat the call to keep waiting.
     """
 
     Rebalance: grpc.UnaryUnaryMultiCallable[
@@ -91,7 +91,7 @@ class ClusterStub:
     """Starts moving a partition of a topic, a queue or an event store to another shard. The move runs
     in the background; ListPartitionMoves has its progress and outcome. If the partition is already
     moving to that shard, returns that move. Fails with CONFLICT (code 245) if it is moving to
-    another one, or if a node of the target lacks the space. Requires feature level 9.
+    another one, or if a node of the target lacks the space.
     """
 
     ListPartitionMoves: grpc.UnaryUnaryMultiCallable[
@@ -111,17 +111,14 @@ class ClusterStub:
         kontiki.v1.cluster_pb2.RebalancePartitionsResponse,
     ]
     """Starts the moves that distribute the bytes and the number of partitions evenly across the
-    shards. At most 1,024 moves are unfinished at a time; repeat the call for the others. Requires
-    feature level 9.
+    shards. At most 1,024 moves are unfinished at a time; repeat the call for the others.
     """
 
     SetAutopilot: grpc.UnaryUnaryMultiCallable[
         kontiki.v1.cluster_pb2.SetAutopilotRequest,
         kontiki.v1.cluster_pb2.SetAutopilotResponse,
     ]
-    """Selects the replica moves that the cluster starts by itself. Running moves continue. Requires
-    feature level 9.
-    """
+    """Selects the replica moves that the cluster starts by itself. Running moves continue."""
 
     RaiseFeatureLevel: grpc.UnaryUnaryMultiCallable[
         kontiki.v1.cluster_pb2.RaiseFeatureLevelRequest,
@@ -189,7 +186,7 @@ class ClusterAsyncStub:
     """Adds shards on the nodes with the fewest replicas, and waits until they serve. Existing
     partitions stay on their shards until RebalancePartitions moves them. Idempotent. Fails with
     INVALID (code 1330) if the cluster has more shards than `total`. After UNKNOWN (code 1332),
-    repeat the call to keep waiting. Requires feature level 8.
+    repeat the call to keep waiting.
     """
 
     Rebalance: grpc.aio.UnaryUnaryMultiCallable[
@@ -205,7 +202,7 @@ class ClusterAsyncStub:
     """Starts moving a partition of a topic, a queue or an event store to another shard. The move runs
     in the background; ListPartitionMoves has its progress and outcome. If the partition is already
     moving to that shard, returns that move. Fails with CONFLICT (code 245) if it is moving to
-    another one, or if a node of the target lacks the space. Requires feature level 9.
+    another one, or if a node of the target lacks the space.
     """
 
     ListPartitionMoves: grpc.aio.UnaryUnaryMultiCallable[
@@ -225,17 +222,14 @@ class ClusterAsyncStub:
         kontiki.v1.cluster_pb2.RebalancePartitionsResponse,
     ]
     """Starts the moves that distribute the bytes and the number of partitions evenly across the
-    shards. At most 1,024 moves are unfinished at a time; repeat the call for the others. Requires
-    feature level 9.
+    shards. At most 1,024 moves are unfinished at a time; repeat the call for the others.
     """
 
     SetAutopilot: grpc.aio.UnaryUnaryMultiCallable[
         kontiki.v1.cluster_pb2.SetAutopilotRequest,
         kontiki.v1.cluster_pb2.SetAutopilotResponse,
     ]
-    """Selects the replica moves that the cluster starts by itself. Running moves continue. Requires
-    feature level 9.
-    """
+    """Selects the replica moves that the cluster starts by itself. Running moves continue."""
 
     RaiseFeatureLevel: grpc.aio.UnaryUnaryMultiCallable[
         kontiki.v1.cluster_pb2.RaiseFeatureLevelRequest,
@@ -319,7 +313,7 @@ class ClusterServicer(metaclass=abc.ABCMeta):
         """Adds shards on the nodes with the fewest replicas, and waits until they serve. Existing
         partitions stay on their shards until RebalancePartitions moves them. Idempotent. Fails with
         INVALID (code 1330) if the cluster has more shards than `total`. After UNKNOWN (code 1332),
-        repeat the call to keep waiting. Requires feature level 8.
+        repeat the call to keep waiting.
         """
 
     @abc.abstractmethod
@@ -339,7 +333,7 @@ class ClusterServicer(metaclass=abc.ABCMeta):
         """Starts moving a partition of a topic, a queue or an event store to another shard. The move runs
         in the background; ListPartitionMoves has its progress and outcome. If the partition is already
         moving to that shard, returns that move. Fails with CONFLICT (code 245) if it is moving to
-        another one, or if a node of the target lacks the space. Requires feature level 9.
+        another one, or if a node of the target lacks the space.
         """
 
     @abc.abstractmethod
@@ -365,8 +359,7 @@ class ClusterServicer(metaclass=abc.ABCMeta):
         context: _ServicerContext,
     ) -> typing.Union[kontiki.v1.cluster_pb2.RebalancePartitionsResponse, collections.abc.Awaitable[kontiki.v1.cluster_pb2.RebalancePartitionsResponse]]:
         """Starts the moves that distribute the bytes and the number of partitions evenly across the
-        shards. At most 1,024 moves are unfinished at a time; repeat the call for the others. Requires
-        feature level 9.
+        shards. At most 1,024 moves are unfinished at a time; repeat the call for the others.
         """
 
     @abc.abstractmethod
@@ -375,9 +368,7 @@ class ClusterServicer(metaclass=abc.ABCMeta):
         request: kontiki.v1.cluster_pb2.SetAutopilotRequest,
         context: _ServicerContext,
     ) -> typing.Union[kontiki.v1.cluster_pb2.SetAutopilotResponse, collections.abc.Awaitable[kontiki.v1.cluster_pb2.SetAutopilotResponse]]:
-        """Selects the replica moves that the cluster starts by itself. Running moves continue. Requires
-        feature level 9.
-        """
+        """Selects the replica moves that the cluster starts by itself. Running moves continue."""
 
     @abc.abstractmethod
     def RaiseFeatureLevel(

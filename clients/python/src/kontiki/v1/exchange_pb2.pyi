@@ -345,8 +345,7 @@ class Binding(google.protobuf.message.Message):
     @property
     def filter(self) -> kontiki.v1.pubsub_pb2.ContentFilter:
         """Routes only the messages that match this filter; at most 8 KiB. A message on which the filter
-        fails to evaluate does not match. A filter on an exchange-to-exchange binding requires feature
-        level 2.
+        fails to evaluate does not match.
         """
 
     def __init__(

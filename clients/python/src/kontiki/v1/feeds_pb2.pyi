@@ -89,7 +89,7 @@ class DescribeFeedResponse(google.protobuf.message.Message):
     queue: builtins.str
     """The queue that records are copied to."""
     owner: builtins.str
-    """The user whose permissions limit what the feed copies. Empty: none. Older nodes omit it."""
+    """The user whose permissions limit what the feed copies. Empty: none, or release 0.3.0."""
     @property
     def partitions(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___FeedPartition]:
         """One for each matching partition."""
@@ -198,9 +198,7 @@ class FeedPartition(google.protobuf.message.Message):
     error: builtins.str
     """The reason why copying is paused; empty if it is not."""
     lag: builtins.int
-    """Number of records between the two offsets, without transaction markers and aborted records.
-    Older nodes omit it.
-    """
+    """Number of records between the two offsets, without transaction markers and aborted records."""
     missed: builtins.int
     """Number of records that retention has deleted before the feed copied them, since its creation.
     It counts offsets, so it includes records that would not have matched.

@@ -145,7 +145,7 @@ class JoinGroupRequest(google.protobuf.message.Message):
         REBALANCE_MS_FIELD_NUMBER: builtins.int
         CLIENT_FIELD_NUMBER: builtins.int
         group: builtins.str
-        """Group name, 1 to 32,767 bytes; at most 255 below feature level 9."""
+        """Group name, 1 to 32,767 bytes."""
         pattern: builtins.str
         """Also subscribe to all topics that match this pattern."""
         syntax: kontiki.v1.pubsub_pb2.PatternSyntax.ValueType
@@ -524,7 +524,7 @@ class GroupLag(google.protobuf.message.Message):
     oldest_ms: builtins.int
     """Append time of the oldest unconsumed record, in milliseconds since 1970."""
     copied: builtins.bool
-    """Whether a link copied the offset from the source of a mirror. Absent from older nodes."""
+    """Whether a link copied the offset from the source of a mirror."""
     def __init__(
         self,
         *,

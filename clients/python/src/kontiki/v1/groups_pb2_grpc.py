@@ -70,7 +70,8 @@ class GroupsServicer(object):
         raise NotImplementedError('Method not implemented!')
 
     def ResetOffsets(self, request, context):
-        """Sets or deletes the committed offsets of a group that has no members.
+        """Sets or deletes the committed offsets of a group. Fails with CONFLICT (code 1112) if the group
+        has members.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -44,7 +44,9 @@ class GroupsStub:
         kontiki.v1.groups_pb2.ResetOffsetsRequest,
         kontiki.v1.groups_pb2.ResetOffsetsResponse,
     ]
-    """Sets or deletes the committed offsets of a group that has no members."""
+    """Sets or deletes the committed offsets of a group. Fails with CONFLICT (code 1112) if the group
+    has members.
+    """
 
     DescribeGroup: grpc.UnaryUnaryMultiCallable[
         kontiki.v1.groups_pb2.DescribeGroupRequest,
@@ -90,7 +92,9 @@ class GroupsAsyncStub:
         kontiki.v1.groups_pb2.ResetOffsetsRequest,
         kontiki.v1.groups_pb2.ResetOffsetsResponse,
     ]
-    """Sets or deletes the committed offsets of a group that has no members."""
+    """Sets or deletes the committed offsets of a group. Fails with CONFLICT (code 1112) if the group
+    has members.
+    """
 
     DescribeGroup: grpc.aio.UnaryUnaryMultiCallable[
         kontiki.v1.groups_pb2.DescribeGroupRequest,
@@ -140,7 +144,9 @@ class GroupsServicer(metaclass=abc.ABCMeta):
         request: kontiki.v1.groups_pb2.ResetOffsetsRequest,
         context: _ServicerContext,
     ) -> typing.Union[kontiki.v1.groups_pb2.ResetOffsetsResponse, collections.abc.Awaitable[kontiki.v1.groups_pb2.ResetOffsetsResponse]]:
-        """Sets or deletes the committed offsets of a group that has no members."""
+        """Sets or deletes the committed offsets of a group. Fails with CONFLICT (code 1112) if the group
+        has members.
+        """
 
     @abc.abstractmethod
     def DescribeGroup(

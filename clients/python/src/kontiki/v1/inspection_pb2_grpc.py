@@ -63,7 +63,7 @@ class InspectionServicer(object):
 
     def DeleteMessages(self, request, context):
         """Deletes available, scheduled and leased messages, and counts them in `purged_total`. Repeating
-        the call is safe. Requires feature level 8.
+        the call is safe.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -46,7 +46,7 @@ class InspectionStub:
         kontiki.v1.inspection_pb2.DeleteMessagesResponse,
     ]
     """Deletes available, scheduled and leased messages, and counts them in `purged_total`. Repeating
-    the call is safe. Requires feature level 8.
+    the call is safe.
     """
 
 class InspectionAsyncStub:
@@ -77,7 +77,7 @@ class InspectionAsyncStub:
         kontiki.v1.inspection_pb2.DeleteMessagesResponse,
     ]
     """Deletes available, scheduled and leased messages, and counts them in `purged_total`. Repeating
-    the call is safe. Requires feature level 8.
+    the call is safe.
     """
 
 class InspectionServicer(metaclass=abc.ABCMeta):
@@ -114,7 +114,7 @@ class InspectionServicer(metaclass=abc.ABCMeta):
         context: _ServicerContext,
     ) -> typing.Union[kontiki.v1.inspection_pb2.DeleteMessagesResponse, collections.abc.Awaitable[kontiki.v1.inspection_pb2.DeleteMessagesResponse]]:
         """Deletes available, scheduled and leased messages, and counts them in `purged_total`. Repeating
-        the call is safe. Requires feature level 8.
+        the call is safe.
         """
 
 def add_InspectionServicer_to_server(servicer: InspectionServicer, server: typing.Union[grpc.Server, grpc.aio.Server]) -> None: ...

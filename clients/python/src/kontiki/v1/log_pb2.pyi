@@ -330,7 +330,7 @@ class PartitionRecords(google.protobuf.message.Message):
         hash of the key. Records without a key go to one partition, which varies between requests.
         Each partition gets one batch, which keeps the order of its records. `partition` and
         `producer` must not be set. The whole request fails if the topic does not exist or the caller
-        may not write to it. Nodes that predate this field fail with INVALID.
+        may not write to it.
         """
 
     def __init__(
@@ -475,8 +475,7 @@ class FetchPartition(google.protobuf.message.Message):
     partition: builtins.int
     offset: builtins.int
     """First offset to fetch. An offset below the log start or above the high watermark fails with
-    NOT_FOUND (code 1012). The result then has `log_start_offset`, unless the partition's leader
-    runs an older release.
+    NOT_FOUND (code 1012). The result then has `log_start_offset`.
     """
     max_bytes: builtins.int
     """Maximum bytes from this partition; 0 means 1 MiB. At least one batch is always returned."""
@@ -748,8 +747,7 @@ class ListOffsetsRequest(google.protobuf.message.Message):
         """
         last_records: builtins.int
         """If not 0, replaces `at`: the offset from which a reader gets this many records below
-        `before_offset`, or the log start offset if there are fewer. Older nodes ignore both fields.
-        If only the partition's leader is older, the result is their difference.
+        `before_offset`, or the log start offset if there are fewer.
         """
         before_offset: builtins.int
         def __init__(
@@ -1158,8 +1156,7 @@ global___MetadataResponse = MetadataResponse
 @typing.final
 class Conversion(google.protobuf.message.Message):
     """Asks a read for converted or decoded values; see `Schemas`. If present, even if empty, it takes
-    precedence over all three metadata keys. Nodes that predate it return the stored values, so also
-    send the metadata unless all nodes know it.
+    precedence over all three metadata keys.
     """
 
     DESCRIPTOR: google.protobuf.descriptor.Descriptor

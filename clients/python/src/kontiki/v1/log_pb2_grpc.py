@@ -27,10 +27,9 @@ class LogStub(object):
     `read_uncommitted` returns the log as stored, including open and aborted transactions. Markers
     are returned only with RECORD_FORMAT_BATCHES.
 
-    Any other value fails with INVALID. Releases without transactions ignore the metadata.
+    Any other value fails with INVALID.
 
-    The request field `isolation` selects the same levels, and takes precedence if it is set. Nodes
-    that predate the field ignore it, so also send the metadata unless all nodes know the field.
+    The request field `isolation` selects the same levels, and takes precedence if it is set.
     """
 
     def __init__(self, channel):
@@ -108,10 +107,9 @@ class LogServicer(object):
     `read_uncommitted` returns the log as stored, including open and aborted transactions. Markers
     are returned only with RECORD_FORMAT_BATCHES.
 
-    Any other value fails with INVALID. Releases without transactions ignore the metadata.
+    Any other value fails with INVALID.
 
-    The request field `isolation` selects the same levels, and takes precedence if it is set. Nodes
-    that predate the field ignore it, so also send the metadata unless all nodes know the field.
+    The request field `isolation` selects the same levels, and takes precedence if it is set.
     """
 
     def Metadata(self, request, context):
@@ -192,7 +190,7 @@ class LogServicer(object):
     def SkipDamaged(self, request, context):
         """Gives up a record batch of a topic, queue or event store of which no replica has an intact
         copy. Fails with CONFLICT if the batch is readable, and with UNAVAILABLE if a replica that may
-        have a copy does not respond. Requires feature level 9.
+        have a copy does not respond.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -275,10 +273,9 @@ class Log(object):
     `read_uncommitted` returns the log as stored, including open and aborted transactions. Markers
     are returned only with RECORD_FORMAT_BATCHES.
 
-    Any other value fails with INVALID. Releases without transactions ignore the metadata.
+    Any other value fails with INVALID.
 
-    The request field `isolation` selects the same levels, and takes precedence if it is set. Nodes
-    that predate the field ignore it, so also send the metadata unless all nodes know the field.
+    The request field `isolation` selects the same levels, and takes precedence if it is set.
     """
 
     @staticmethod

@@ -39,10 +39,9 @@ class LogStub:
     `read_uncommitted` returns the log as stored, including open and aborted transactions. Markers
     are returned only with RECORD_FORMAT_BATCHES.
 
-    Any other value fails with INVALID. Releases without transactions ignore the metadata.
+    Any other value fails with INVALID.
 
-    The request field `isolation` selects the same levels, and takes precedence if it is set. Nodes
-    that predate the field ignore it, so also send the metadata unless all nodes know the field.
+    The request field `isolation` selects the same levels, and takes precedence if it is set.
     """
 
     def __init__(self, channel: typing.Union[grpc.Channel, grpc.aio.Channel]) -> None: ...
@@ -125,7 +124,7 @@ class LogStub:
     ]
     """Gives up a record batch of a topic, queue or event store of which no replica has an intact
     copy. Fails with CONFLICT if the batch is readable, and with UNAVAILABLE if a replica that may
-    have a copy does not respond. Requires feature level 9.
+    have a copy does not respond.
     """
 
 class LogAsyncStub:
@@ -150,10 +149,9 @@ class LogAsyncStub:
     `read_uncommitted` returns the log as stored, including open and aborted transactions. Markers
     are returned only with RECORD_FORMAT_BATCHES.
 
-    Any other value fails with INVALID. Releases without transactions ignore the metadata.
+    Any other value fails with INVALID.
 
-    The request field `isolation` selects the same levels, and takes precedence if it is set. Nodes
-    that predate the field ignore it, so also send the metadata unless all nodes know the field.
+    The request field `isolation` selects the same levels, and takes precedence if it is set.
     """
 
     Metadata: grpc.aio.UnaryUnaryMultiCallable[
@@ -235,7 +233,7 @@ class LogAsyncStub:
     ]
     """Gives up a record batch of a topic, queue or event store of which no replica has an intact
     copy. Fails with CONFLICT if the batch is readable, and with UNAVAILABLE if a replica that may
-    have a copy does not respond. Requires feature level 9.
+    have a copy does not respond.
     """
 
 class LogServicer(metaclass=abc.ABCMeta):
@@ -260,10 +258,9 @@ class LogServicer(metaclass=abc.ABCMeta):
     `read_uncommitted` returns the log as stored, including open and aborted transactions. Markers
     are returned only with RECORD_FORMAT_BATCHES.
 
-    Any other value fails with INVALID. Releases without transactions ignore the metadata.
+    Any other value fails with INVALID.
 
-    The request field `isolation` selects the same levels, and takes precedence if it is set. Nodes
-    that predate the field ignore it, so also send the metadata unless all nodes know the field.
+    The request field `isolation` selects the same levels, and takes precedence if it is set.
     """
 
     @abc.abstractmethod
@@ -363,7 +360,7 @@ class LogServicer(metaclass=abc.ABCMeta):
     ) -> typing.Union[kontiki.v1.log_pb2.SkipDamagedResponse, collections.abc.Awaitable[kontiki.v1.log_pb2.SkipDamagedResponse]]:
         """Gives up a record batch of a topic, queue or event store of which no replica has an intact
         copy. Fails with CONFLICT if the batch is readable, and with UNAVAILABLE if a replica that may
-        have a copy does not respond. Requires feature level 9.
+        have a copy does not respond.
         """
 
 def add_LogServicer_to_server(servicer: LogServicer, server: typing.Union[grpc.Server, grpc.aio.Server]) -> None: ...

@@ -58,7 +58,7 @@ class GetRecordsRequest(google.protobuf.message.Message):
     """Topic name."""
     partition: builtins.int
     """The partition to look in. Absent: all partitions, of which the one that was written last wins,
-    also with a tombstone; below feature level 9, the one that Java's partitioner chooses.
+    also with a tombstone.
     """
     @property
     def keys(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.bytes]:

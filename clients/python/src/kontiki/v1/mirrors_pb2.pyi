@@ -361,7 +361,7 @@ class PromoteMirrorRequest(google.protobuf.message.Message):
     topic: builtins.str
     @property
     def cutover(self) -> global___MirrorCutover:
-        """Stored with the promotion, from feature level 10."""
+        """Stored with the promotion."""
 
     def __init__(
         self,

@@ -8,7 +8,7 @@ from kontiki.v1 import mirrors_pb2 as kontiki_dot_v1_dot_mirrors__pb2
 class MirrorsStub(object):
     """A mirror is a topic that has the records of a Kafka topic at the same offsets. `kontiki link` uses
     this service. Until its promotion, a mirror refuses all other writes (code 115), and deletes
-    records only when its source does. Any node can handle any call. Requires feature level 9.
+    records only when its source does. Any node can handle any call.
     """
 
     def __init__(self, channel):
@@ -47,7 +47,7 @@ class MirrorsStub(object):
 class MirrorsServicer(object):
     """A mirror is a topic that has the records of a Kafka topic at the same offsets. `kontiki link` uses
     this service. Until its promotion, a mirror refuses all other writes (code 115), and deletes
-    records only when its source does. Any node can handle any call. Requires feature level 9.
+    records only when its source does. Any node can handle any call.
     """
 
     def SyncMirror(self, request, context):
@@ -125,7 +125,7 @@ def add_MirrorsServicer_to_server(servicer, server):
 class Mirrors(object):
     """A mirror is a topic that has the records of a Kafka topic at the same offsets. `kontiki link` uses
     this service. Until its promotion, a mirror refuses all other writes (code 115), and deletes
-    records only when its source does. Any node can handle any call. Requires feature level 9.
+    records only when its source does. Any node can handle any call.
     """
 
     @staticmethod

@@ -20,7 +20,7 @@ class _ServicerContext(grpc.ServicerContext, grpc.aio.ServicerContext):  # type:
 class MirrorsStub:
     """A mirror is a topic that has the records of a Kafka topic at the same offsets. `kontiki link` uses
     this service. Until its promotion, a mirror refuses all other writes (code 115), and deletes
-    records only when its source does. Any node can handle any call. Requires feature level 9.
+    records only when its source does. Any node can handle any call.
     """
 
     def __init__(self, channel: typing.Union[grpc.Channel, grpc.aio.Channel]) -> None: ...
@@ -61,7 +61,7 @@ class MirrorsStub:
 class MirrorsAsyncStub:
     """A mirror is a topic that has the records of a Kafka topic at the same offsets. `kontiki link` uses
     this service. Until its promotion, a mirror refuses all other writes (code 115), and deletes
-    records only when its source does. Any node can handle any call. Requires feature level 9.
+    records only when its source does. Any node can handle any call.
     """
 
     SyncMirror: grpc.aio.UnaryUnaryMultiCallable[
@@ -101,7 +101,7 @@ class MirrorsAsyncStub:
 class MirrorsServicer(metaclass=abc.ABCMeta):
     """A mirror is a topic that has the records of a Kafka topic at the same offsets. `kontiki link` uses
     this service. Until its promotion, a mirror refuses all other writes (code 115), and deletes
-    records only when its source does. Any node can handle any call. Requires feature level 9.
+    records only when its source does. Any node can handle any call.
     """
 
     @abc.abstractmethod

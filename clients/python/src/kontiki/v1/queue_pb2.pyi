@@ -132,8 +132,7 @@ class CreateQueueRequest(google.protobuf.message.Message):
                           but not those being transferred to another queue; -1: unlimited (the
                           default).
       bytes_max           Maximum total size of stored messages (key, headers and body); -1:
-                          unlimited (the default). Below feature level 8, whole batches are counted
-                          and dropped.
+                          unlimited (the default).
       limit_scope         stored (the default) | ready: as in RabbitMQ, bytes_max counts only bodies,
                           and neither limit counts messages that are leased or that a waiting
                           consumer can take.
@@ -222,9 +221,9 @@ class CreateQueueRequest(google.protobuf.message.Message):
       track_ms            Records each message's history for Tracking.FindMessage, and keeps it this
                           long after the message has left the queue; 1 s to 30 days. A change also
                           applies to existing history. 0: off (the default), which deletes all
-                          history. Needs feature level 8.
+                          history.
       retroactive_delay   true: lowering delay_ms of a FIFO queue also applies to stored messages.
-                          Default false. Needs feature level 8.
+                          Default false.
       consumer_timeout_ms A consumer without a stream or leased messages is removed after this long
                           without a request; 100 ms to 7 days. Default 30,000.
       single_active_consumer
@@ -249,8 +248,8 @@ class CreateQueueRequest(google.protobuf.message.Message):
                           half_open_probes messages are delivered: delivery resumes once that many
                           are acknowledged, and pauses again at the first failure. Defaults: 0
                           (disabled), 60,000, 20, 30,000 and 5.
-      From feature level 9 on, consumers are stored with the queue. A new leader closes the breaker
-      and restarts the timers. Consumers have at least 10 s to reconnect before it deletes a queue.
+      Consumers are stored with the queue. A new leader closes the breaker and restarts the timers.
+      Consumers have at least 10 s to reconnect before it deletes a queue.
       message_bytes_max, durability
                           Same as for topics.
     """
@@ -497,13 +496,11 @@ class DescribeQueueResponse(google.protobuf.message.Message):
     breaker: global___BreakerState.ValueType
     """State of the circuit breaker."""
     counted_messages: builtins.int
-    """The messages that count toward length_max, and the bytes that count toward bytes_max. Absent if
-    the queue's leader predates these fields.
-    """
+    """The messages that count toward length_max, and the bytes that count toward bytes_max."""
     counted_bytes: builtins.int
     held: builtins.int
     """Expired messages that a grace period keeps after a restore. They are not delivered, and are in
-    no other count of messages. 0 if the queue's leader predates this field.
+    no other count of messages.
     """
     owner: builtins.str
     """The owner that a file of definitions has given it. Empty if it has none, or if the caller is
@@ -1157,7 +1154,7 @@ class StreamingReceiveRequest(google.protobuf.message.Message):
     credit: builtins.int
     """Allows the server to send this many more messages. Outstanding credit is limited to 10,000. A
     stream also holds at most 10,000 leases. Those that end elsewhere, such as in a unit of work,
-    stop counting within 1 to 8 seconds (below feature level 11, only when they would expire).
+    stop counting within 1 to 8 seconds.
     """
     consumer: builtins.str
     """First message only: the consumer id, as in `ReceiveRequest`. If empty, the node generates a
@@ -1168,8 +1165,7 @@ class StreamingReceiveRequest(google.protobuf.message.Message):
     """First message only: the consumer priority, as in `ReceiveRequest`."""
     withdraw_credit: builtins.int
     """Takes back this much credit, or all that is left, before `credit` is added. The server confirms
-    it with `withdrawn_credit`; until then, messages for the earlier credit can still arrive. Nodes
-    before 0.3.0 ignore this field, and send no confirmation.
+    it with `withdrawn_credit`; until then, messages for the earlier credit can still arrive.
     """
     @property
     def settlements(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___Settlement]:
@@ -1397,7 +1393,7 @@ class ReleaseRequest(google.protobuf.message.Message):
     """
     unattempted: builtins.bool
     """Do not count this delivery, because processing never started or was interrupted. Cannot be
-    combined with `failed`. Older nodes also refuse it with `delay_ms`.
+    combined with `failed`.
     """
     @property
     def receipts(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:

@@ -174,7 +174,7 @@ class QueueServicer(object):
     def PurgeQueue(self, request, context):
         """Removes all messages that are available or scheduled when the call arrives. Leased messages are
         kept, unless the queue has purge_scope=all.
-        From feature level 9 on, it also removes dead letters whose target is missing or full.
+        It also removes dead letters whose target is missing or full.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

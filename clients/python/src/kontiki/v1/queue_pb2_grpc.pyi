@@ -63,7 +63,7 @@ class QueueStub:
     ]
     """Removes all messages that are available or scheduled when the call arrives. Leased messages are
     kept, unless the queue has purge_scope=all.
-    From feature level 9 on, it also removes dead letters whose target is missing or full.
+    It also removes dead letters whose target is missing or full.
     """
 
     Redrive: grpc.UnaryStreamMultiCallable[
@@ -234,7 +234,7 @@ class QueueAsyncStub:
     ]
     """Removes all messages that are available or scheduled when the call arrives. Leased messages are
     kept, unless the queue has purge_scope=all.
-    From feature level 9 on, it also removes dead letters whose target is missing or full.
+    It also removes dead letters whose target is missing or full.
     """
 
     Redrive: grpc.aio.UnaryStreamMultiCallable[
@@ -417,7 +417,7 @@ class QueueServicer(metaclass=abc.ABCMeta):
     ) -> typing.Union[kontiki.v1.queue_pb2.PurgeQueueResponse, collections.abc.Awaitable[kontiki.v1.queue_pb2.PurgeQueueResponse]]:
         """Removes all messages that are available or scheduled when the call arrives. Leased messages are
         kept, unless the queue has purge_scope=all.
-        From feature level 9 on, it also removes dead letters whose target is missing or full.
+        It also removes dead letters whose target is missing or full.
         """
 
     @abc.abstractmethod

@@ -146,7 +146,7 @@ class RegisterSchemaRequest(google.protobuf.message.Message):
     ID_FIELD_NUMBER: builtins.int
     VERSION_FIELD_NUMBER: builtins.int
     subject: builtins.str
-    """1 to 255 bytes. From feature level 9, ":.NAME:SUBJECT" is in a context with its own ids."""
+    """1 to 255 bytes. ":.NAME:SUBJECT" is in a context with its own ids."""
     label: builtins.str
     """The version's label, unique among the subject's live versions; at most 64 bytes. Empty: none."""
     normalize: builtins.bool
@@ -595,7 +595,7 @@ class AlterSchemaConfigRequest(google.protobuf.message.Message):
     """
     contract: builtins.str
     """The settings for data contracts to change, in the form of `SchemaConfig.own_contract`. A null
-    member resets its setting. Absent: unchanged. Requires feature level 9.
+    member resets its setting. Absent: unchanged.
     """
     def __init__(
         self,

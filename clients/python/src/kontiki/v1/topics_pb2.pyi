@@ -29,7 +29,7 @@ class CreateTopicRequest(google.protobuf.message.Message):
       timestamp_type      create-time (the default) | log-append-time.
       cleanup_policy      delete (by age and size; the default) | compact (keep the newest record of
                           each key; every record needs a key) | compact,delete (both) | none (keep all
-                          records; needs feature level 9).
+                          records).
       delete_retention_ms Keep a tombstone (a record with a null value) for this long after
                           compaction first passed it. Default 86,400,000 (1 day).
       compaction_lag_ms_min
@@ -40,7 +40,7 @@ class CreateTopicRequest(google.protobuf.message.Message):
                           compaction_lag_ms_min, or -1: unlimited (the default).
       compaction_spares_recent
                           true: do not compact the newest 1 GiB of a partition for 7 days, like Kafka's
-                          active segment; compaction_lag_ms_max still applies. Needs feature level 9.
+                          active segment; compaction_lag_ms_max still applies.
                           Default false, but true for topics that Kafka clients create.
       dirty_ratio_min     Compact once this fraction of a partition's bytes is uncompacted, 0 to 1.
                           Default 0.5.
@@ -239,7 +239,7 @@ class PartitionDescription(google.protobuf.message.Message):
     """Whether the offsets and size are known. If the partition's leader did not respond, they are 0."""
     last_stable_offset: builtins.int
     """The first offset of the oldest open Kafka transaction, or else the high watermark. Absent if
-    it is unknown, or the node is older.
+    it is unknown.
     """
     @property
     def info(self) -> kontiki.v1.log_pb2.PartitionInfo: ...

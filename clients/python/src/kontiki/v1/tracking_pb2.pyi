@@ -319,7 +319,7 @@ global___DescribeProcessingRequest = DescribeProcessingRequest
 
 @typing.final
 class DescribeProcessingResponse(google.protobuf.message.Message):
-    """Totals since the queue was created. Processing times are counted from feature level 8 on."""
+    """Totals since the queue was created."""
 
     DESCRIPTOR: google.protobuf.descriptor.Descriptor
 

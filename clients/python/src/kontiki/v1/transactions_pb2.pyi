@@ -773,7 +773,7 @@ class FetchStableOffsetsResponse(google.protobuf.message.Message):
 
     @property
     def metadata(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.str]:
-        """For each position, the text that was committed with its offset. Older nodes omit it."""
+        """For each position, the text that was committed with its offset."""
 
     def __init__(
         self,
