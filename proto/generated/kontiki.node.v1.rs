@@ -681,9 +681,6 @@ pub struct StatusResponse {
     /// Whether the node is still opening its replicas, so that `shards` is partial.
     #[prost(bool, tag = "10")]
     pub opening: bool,
-    /// Whether the node's replicas have not yet caught up since it started. Unused.
-    #[prost(bool, tag = "11")]
-    pub catching_up: bool,
     /// Whether disk space is so low that the node rejects new records even as a follower.
     #[prost(bool, tag = "12")]
     pub disk_full: bool,
@@ -733,10 +730,6 @@ pub mod status_response {
         pub failed: bool,
         #[prost(enumeration = "shard::Role", tag = "10")]
         pub role: i32,
-        /// On a leader: the entries of each of `lags`, or the maximum value if a voter that lacks at
-        /// most 1,000 has not caught up. Unused.
-        #[prost(uint64, repeated, tag = "11")]
-        pub behind: ::prost::alloc::vec::Vec<u64>,
         /// If the replica has halted: the index of the entry whose `apply` panicked. `failed` is then
         /// also set.
         #[prost(uint64, optional, tag = "12")]

@@ -82,7 +82,6 @@ struct CheckState {
 struct CheckResult {
     description: Arc<ClusterDescription>,
     ready: Result<(), String>,
-    has_caught_up: bool,
 }
 
 impl Health {
@@ -99,7 +98,7 @@ impl Health {
                 readiness: Readiness::new(now),
                 problem_log: ProblemLog::default(),
             }),
-            latest: Mutex::new(CheckResult { description, ready, has_caught_up: false }),
+            latest: Mutex::new(CheckResult { description, ready }),
         }
     }
 
@@ -107,9 +106,7 @@ impl Health {
     pub(crate) fn reset(&self) {
         let mut checks = self.checks.lock().expect("nothing panics under this lock");
         checks.readiness = Readiness::new(Instant::now());
-        let mut latest = self.latest();
-        latest.ready = Err("the node is rejoining its cluster".to_owned());
-        latest.has_caught_up = false;
+        self.latest().ready = Err("the node is rejoining its cluster".to_owned());
     }
 
     fn issuers(&self) -> IssuerReport {
@@ -285,9 +282,7 @@ impl Cluster {
             seen.shards.sort_by_key(|shard| shard.shard);
             (Arc::new(seen), ready)
         });
-        let has_caught_up = readiness.is_caught_up();
-        *health.latest() =
-            CheckResult { description: Arc::clone(&description), ready, has_caught_up };
+        *health.latest() = CheckResult { description: Arc::clone(&description), ready };
         description
     }
 }

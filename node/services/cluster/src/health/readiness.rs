@@ -52,11 +52,6 @@ impl Readiness {
         Self { started: now, targets: BTreeMap::new(), caught_up: false, last_available: now }
     }
 
-    /// Whether this node's replicas have caught up with their leaders since the node started.
-    pub(super) fn is_caught_up(&self) -> bool {
-        self.caught_up
-    }
-
     /// Checks readiness. The error is the reason why the node is not ready.
     pub(super) fn check(
         &mut self,

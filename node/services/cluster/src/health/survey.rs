@@ -16,7 +16,6 @@ use tokio::time::Instant;
 
 use crate::Cluster;
 use crate::lag::Lag;
-use crate::leader::CAUGHT_UP_LAG_MAX;
 
 /// The latest status report of each node.
 pub(crate) type Reports = BTreeMap<NodeId, Arc<StatusResponse>>;
@@ -217,7 +216,6 @@ impl Cluster {
         let opening = !self.0.started.load(Ordering::Acquire) && self.cluster_id().is_some();
         let shards = self.0.raft.shards();
         self.0.applied.sample(&shards);
-        let catching_up = !self.0.health.latest().has_caught_up;
         let unreachable = self.known_nodes().into_keys().filter(|it| !self.0.raft.reachable(*it));
         let waiting_moves = self.0.autopilot.lock().waiting.clone();
         let shortages = self.0.health.shortages().report();
@@ -232,7 +230,6 @@ impl Cluster {
             other_disk: false,
             disk_stalled: self.0.raft.is_disk_stalled(),
             opening,
-            catching_up,
             disk_full: disk.free < self.0.free_bytes_append_min,
             damaged_batches: super::damage::report(self.0.raft.damaged_batches()),
             unreachable_nodes: unreachable.map(|node| node.0).collect(),
@@ -258,10 +255,7 @@ impl Cluster {
             let lag = if is_linked { self.lag_of(shard, &status, *voter) } else { Lag::UNKNOWN };
             status_response::Lag { entries: lag.entries, caught_up: lag.is_caught_up() }
         };
-        let lags: Vec<_> = if leads { status.voters.iter().map(lag).collect() } else { Vec::new() };
-        let behind = |lag: &status_response::Lag| {
-            if lag.caught_up || lag.entries > CAUGHT_UP_LAG_MAX { lag.entries } else { u64::MAX }
-        };
+        let lags = if leads { status.voters.iter().map(lag).collect() } else { Vec::new() };
         let copy = |copy: CopyProgress| status_response::CopyProgress {
             to: copy.to.0,
             sent_bytes: copy.sent_bytes,
@@ -281,7 +275,6 @@ impl Cluster {
             learners: ids(status.learners),
             failed: status.failed,
             role: role.into(),
-            behind: lags.iter().map(behind).collect(),
             lags,
             copies: shard.copies().into_iter().map(copy).collect(),
             incomplete: shard.is_incomplete(),
