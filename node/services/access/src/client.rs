@@ -14,7 +14,7 @@ use crate::Usage;
 use crate::authenticator::{Authenticator, Login};
 use crate::claims::{DENY_ONLY, OTHER_USER, TOKEN, UNKNOWN_ROLES};
 use crate::credential::Credential;
-use crate::grants::{Grants, applies_to, may_have_role};
+use crate::grants::{Grants, applies_to};
 use crate::roles::{self, CERTIFICATE, LoginKind, certificate_user};
 
 /// The identity under which a client acts.
@@ -126,12 +126,6 @@ impl Client {
     #[must_use]
     pub fn is_named(&self, user: &str) -> bool {
         roles::is_named(self.principal().name(), self.roles(), user)
-    }
-
-    /// Whether a denial for `role` applies to the client.
-    #[must_use]
-    pub fn may_have_role(&self, role: &str) -> bool {
-        may_have_role(self.roles(), role)
     }
 
     /// Returns the stored rules and ACLs that apply to the client, sorted by number.

@@ -41,7 +41,7 @@ use prometheus_client::registry::Registry;
 
 use self::append::Appenders;
 pub use self::append::{Turn, UnitAppend, conflict_error, tombstoned_error};
-pub use self::metadata::{SOFT_DELETED, has_rules, limits_in, restricts_reads};
+pub use self::metadata::{SOFT_DELETED, limits_in, restricts_reads};
 use self::metrics::Metrics;
 pub use self::read_rules::SETTINGS_STREAM;
 pub use self::store::{DEFAULT_STORE, store_name};

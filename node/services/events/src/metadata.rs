@@ -113,12 +113,6 @@ pub fn restricts_reads(rules: &Value) -> bool {
     !(rules.is_null() || rules.is_object() && ["$r", "$mr"].into_iter().all(is_open))
 }
 
-/// Whether the data of a metadata event restricts who may append, delete or change the metadata.
-#[must_use]
-pub fn has_rules(data: &[u8]) -> bool {
-    Metadata::parse(data).is_ok_and(|metadata| metadata.has_rules())
-}
-
 /// Returns the limits that the data of a metadata event sets; none if it is invalid.
 #[must_use]
 pub fn limits_in(data: &[u8]) -> LimitChanges {
