@@ -118,20 +118,13 @@ fn with_audit(filter: EnvFilter) -> EnvFilter {
 pub fn install_for_commands() {
     // The benchmarks' AMQP client (lapin) logs errors whenever a benchmarked cluster stops.
     let requested = std::env::var("KONTIKI_LOG").unwrap_or_else(|_| "warn,lapin=off".to_owned());
-    let filter = command_filter(&requested).unwrap_or_else(|error| {
+    let filter = filter(&requested).unwrap_or_else(|error| {
         let _ = writeln!(std::io::stderr(), "kontiki: invalid KONTIKI_LOG: {error}; using warn");
         EnvFilter::new("warn")
     });
     let lines = text::layer(std::io::stderr, std::io::stderr().is_terminal()).with_filter(filter);
     // Fails only in tests, which install a subscriber more than once.
     let _ = tracing_subscriber::registry().with(lines).try_init();
-}
-
-/// Parses the log filter of a CLI command. Log targets that start with `kontiki_server` are treated
-/// as aliases for the CLI and benchmark crates.
-fn command_filter(text: &str) -> Result<EnvFilter, FilterError> {
-    let text = text.replace("kontiki_server::bench", "kontiki_bench");
-    filter(&text.replace("kontiki_server", "kontiki_cli"))
 }
 
 /// Counts an accounting underflow. Logs ever fewer of them, because each message can cause one.
@@ -163,16 +156,6 @@ mod tests {
     use tracing::Level;
 
     use super::*;
-
-    #[test]
-    fn the_server_target_selects_the_events_of_commands() {
-        for text in ["kontiki=info", "kontiki_cli=info", "kontiki_server::commands=info"] {
-            let subscriber = tracing_subscriber::registry().with(command_filter(text).unwrap());
-            tracing::subscriber::with_default(subscriber, || {
-                assert!(tracing::enabled!(target: "kontiki_cli::commands", Level::INFO), "{text}");
-            });
-        }
-    }
 
     #[test]
     fn without_an_exporter_no_log_level_enables_message_spans() {

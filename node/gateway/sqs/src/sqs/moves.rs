@@ -191,12 +191,7 @@ fn task_handle(arn: &str, number: u64) -> String {
 fn parse_handle(handle: &str) -> Option<(String, Option<u64>)> {
     let fields = parse_document(str::from_utf8(&BASE64.decode(handle).ok()?).ok()?).ok()?;
     let field = |name| fields.get(name).and_then(Value::as_str);
-    let id = field("taskId")?;
-    let number = match Uuid::try_parse(id) {
-        Ok(id) => u64::try_from(id.as_u128()).ok(),
-        // Earlier versions return the number itself.
-        Err(_) => Some(id.parse().ok()?),
-    };
+    let number = u64::try_from(Uuid::try_parse(field("taskId")?).ok()?.as_u128()).ok();
     Some((field("sourceArn")?.to_owned(), number))
 }
 
@@ -205,14 +200,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_task_id_is_a_uuid_or_a_number() {
+    fn a_task_id_is_a_uuid() {
         let number = |id: &str| {
             let handle = BASE64.encode(json!({"taskId": id, "sourceArn": "a"}).to_string());
             parse_handle(&handle).map(|(_, number)| number)
         };
         assert_eq!(parse_handle(&task_handle("a", 17)), Some(("a".to_owned(), Some(17))));
         assert_eq!(number("00000000-0000-0000-0000-000000000011"), Some(Some(17)));
-        assert_eq!(number("17"), Some(Some(17)));
         assert_eq!(number("10000000-0000-0000-0000-000000000011"), Some(None));
         assert_eq!(number("x"), None);
     }
