@@ -72,7 +72,7 @@ fn the_timeout_of_a_node_that_failed_earlier_keeps_running() {
 #[test]
 fn a_node_that_became_unreachable_with_the_quorum_gets_the_full_timeout() {
     // The links fail at different times between two heartbeats.
-    for delay_ms in (0..600).step_by(150) {
+    for (delay_ms, heals) in (0..600).step_by(150).flat_map(|it| [(it, false), (it, true)]) {
         let (mut it, term) = start();
         it.cluster.stop(3, StopMode::Killed);
         it.wait_ms(2_000 + delay_ms);
@@ -83,10 +83,14 @@ fn a_node_that_became_unreachable_with_the_quorum_gets_the_full_timeout() {
         assert!(!it.broker(1).unwrap().raft().reachable(NodeId(2)));
         it.cluster.start(3);
         wait_for_quorum(&mut it, true);
-        it.wait_ms(1_800);
-        expect_consumers(&mut it, 1);
-        it.cluster.heal_links(FAULT);
-        it.wait_ms(5_000);
+        // The timeout is 3 s, and a reconnection and the next heartbeat take up to half of it.
+        if heals {
+            it.wait_ms(1_200);
+            it.cluster.heal_links(FAULT);
+            it.wait_ms(5_000);
+        } else {
+            it.wait_ms(2_500);
+        }
         expect_consumers(&mut it, 1);
         assert_eq!(it.leader_status(DATA).unwrap().term, term);
     }
