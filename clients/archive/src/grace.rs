@@ -4,46 +4,28 @@ use std::collections::BTreeSet;
 use std::time::{Duration, UNIX_EPOCH};
 
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
-use kontiki_client::latest::change_grace_request::Change;
-use kontiki_client::latest::{
+use kontiki_client::v1::change_grace_request::Change;
+use kontiki_client::v1::{
     ChangeGraceRequest, DescribeGraceRequest, DescribeGraceResponse, GracePeriod,
 };
-use kontiki_client::{Admin, Error, codes, v1};
+use kontiki_client::{Admin, Error, v1};
 
 /// Maximum number of topics and queues that the notice of a restore or promotion names.
 const NAMED_MAX: usize = 20;
 /// Maximum number of requests in flight.
 const CONCURRENCY: usize = 16;
 
-/// Whether an error comes from a cluster or node that has no grace periods.
-fn is_unsupported(error: &Error) -> bool {
-    error.code == codes::UNSUPPORTED || error.kind == v1::ErrorKind::Invalid && error.code == 0
-}
-
-/// Whether the cluster gives restored or promoted data a grace period.
-///
-/// # Errors
-/// The cluster is unavailable.
-pub async fn is_supported(admin: &Admin) -> Result<bool, Error> {
-    let mut request = DescribeGraceRequest::default();
-    // No name follows this one, so the cluster estimates nothing.
-    request.after = char::MAX.to_string();
-    match admin.latest().describe_grace(request).await {
-        Err(error) if is_unsupported(&error) => Ok(false),
-        described => described.map(|_| true),
-    }
-}
-
 /// Returns all pages of the running periods as one.
 ///
 /// # Errors
-/// The cluster is unavailable, or has no grace periods.
+/// The cluster is unavailable.
 pub async fn describe(admin: &Admin) -> Result<DescribeGraceResponse, Error> {
     let mut periods: Vec<GracePeriod> = Vec::new();
     loop {
-        let mut request = DescribeGraceRequest::default();
-        request.after = periods.last().map(|it| it.name.clone()).unwrap_or_default();
-        let mut page = admin.latest().describe_grace(request).await?;
+        let request = DescribeGraceRequest {
+            after: periods.last().map(|it| it.name.clone()).unwrap_or_default(),
+        };
+        let mut page = admin.describe_grace(request).await?;
         periods.append(&mut page.periods);
         if !page.more {
             page.periods = periods;
@@ -63,8 +45,7 @@ pub async fn conclude(
     allow_expiry: bool,
 ) -> Result<Vec<String>, Error> {
     let line = if allow_expiry {
-        let ended = Box::pin(end(admin, topics)).await;
-        ended.or_else(|error| if is_unsupported(&error) { Ok(()) } else { Err(error) })?;
+        Box::pin(end(admin, topics)).await?;
         "Retention and expiry apply at once, because of --allow-expiry".to_owned()
     } else {
         match Box::pin(describe(admin)).await {
@@ -74,11 +55,6 @@ pub async fn conclude(
                     all.until_ms = all.periods.iter().map(|it| it.until_ms).max().unwrap_or(0);
                 }
                 return Ok(notice(&all, NAMED_MAX));
-            }
-            Err(error) if is_unsupported(&error) => {
-                "warning: retention and expiry apply at once, and may delete old data: a grace \
-                 period requires feature level 10"
-                    .to_owned()
             }
             Err(error) => {
                 format!("warning: run `kontiki grace show` to see which data will expire: {error}")
@@ -94,9 +70,8 @@ async fn end(admin: &Admin, topics: Option<&[String]>) -> Result<(), Error> {
         None => vec![Change::EndAll(true)],
     };
     let calls = stream::iter(changes).map(|change| async move {
-        let mut request = ChangeGraceRequest::default();
-        request.change = Some(change);
-        match admin.latest().change_grace(request).await {
+        let request = ChangeGraceRequest { change: Some(change) };
+        match admin.change_grace(request).await {
             Err(error) if error.kind != v1::ErrorKind::NotFound => Err(error),
             Ok(_) | Err(_) => Ok(()),
         }
@@ -161,8 +136,7 @@ mod tests {
 
     #[test]
     fn the_notice_has_the_time_and_the_largest_losses() {
-        let mut all = DescribeGraceResponse::default();
-        all.until_ms = 86_400_000;
+        let mut all = DescribeGraceResponse { until_ms: 86_400_000, ..Default::default() };
         for (name, kind, expiring) in [("a", "topic", 0), ("b", "topic", 1), ("c", "queue", 9)] {
             let mut it = GracePeriod::default();
             (it.name, it.kind) = (name.to_owned(), kind.to_owned());

@@ -233,6 +233,13 @@ impl Verb {
         }
     }
 
+    /// Whether the request helps an operator to repair the node or shard that an upgrade waits for.
+    pub(crate) fn works_below_floor(self) -> bool {
+        let is_query = matches!(self, Self::DescribeCluster | Self::Metadata | Self::WhoAmI);
+        is_query
+            || matches!(self, Self::AddNode | Self::RemoveNode | Self::KeepNode | Self::MoveShard)
+    }
+
     /// Returns the kind of object that the request changes; `None` for reads and message traffic.
     pub(crate) fn changed_kind(self) -> Option<&'static str> {
         CHANGES[self as usize].first().copied()

@@ -68,7 +68,7 @@ pub trait QueueOperations: Send + Sync + 'static {
     }
     /// Finds the leases that have ended. See [`Session::ended_leases`].
     fn ended_leases(&self, queue: &str, receipts: Vec<String>) -> LeaseCheckFuture;
-    /// Tells the queue that a consumer is still alive. See [`Session::consumer_heartbeat`].
+    /// Tells the queue that a consumer is still alive. See [`Session::attach`].
     fn heartbeat(&self, consumer: &Arc<Attachment>) -> NotifyFuture;
     /// Returns how often a consumer must send heartbeats while it has no receive request in flight.
     fn heartbeat_interval(&self, queue: &str) -> Duration;
@@ -103,7 +103,7 @@ impl QueueOperations for Session {
 
     fn heartbeat(&self, consumer: &Arc<Attachment>) -> NotifyFuture {
         let (session, consumer) = (self.clone(), Arc::clone(consumer));
-        Box::pin(async move { session.consumer_heartbeat(&consumer).await })
+        Box::pin(async move { session.attach(&consumer).await })
     }
 
     fn heartbeat_interval(&self, queue: &str) -> Duration {
@@ -463,10 +463,6 @@ impl<Q: QueueOperations> Consumer<Q> {
             None => false,
         };
         let failed = failed && !has_excess;
-        if !self.attachment.is_stored() {
-            // Its detach releases nothing, so a standby consumer would overtake these messages.
-            self.release_unsettled(failed).await;
-        }
         let departure = if failed { Departure::closed(None, true) } else { Departure::INTERRUPTED };
         match self.queues.detach(&self.attachment, departure).await {
             Ok(true) => return,

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use kontiki_archive::grace;
-use kontiki_client::latest;
+use kontiki_client::v1;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::checks::Report;
@@ -32,6 +32,7 @@ impl Migration {
         options: &Promotion,
         notice: Notice<'_>,
     ) -> Result<String, Error> {
+        kontiki_archive::floor::require(&self.destination).await?;
         if options.force {
             return Box::pin(self.promote_without_source(options, notice)).await;
         }
@@ -47,9 +48,7 @@ impl Migration {
         conclude(&findings, notice)?;
         ends.extend(accepted);
         let count = Box::pin(self.promote_all(&mut mirrors, ends, options, notice)).await?;
-        let (cluster, mut current) = self.describe().await?;
-        // A cluster with a lower feature level does not store the offsets.
-        current.promoted.extend(mirrors.promoted);
+        let (cluster, current) = self.describe().await?;
         let late = Box::pin(self.late(&cluster, &current, true, None)).await?.findings;
         let new = late.iter().filter(|it| !it.refuses() && !findings.contains(it));
         new.for_each(|it| notice(&it.to_string()));
@@ -112,9 +111,9 @@ impl Migration {
             return Err(Error::Conflict("the link has no mirrors: check its topics".to_owned()));
         }
         let promotions = mirrors.promoted.values().map(|mirror| async move {
-            let mut request = latest::PromoteMirrorRequest::default();
+            let mut request = v1::PromoteMirrorRequest::default();
             (request.topic, request.cutover) = (mirror.topic.clone(), mirror.cutover.clone());
-            self.destination.latest().promote_mirror(request).await.map(drop)
+            self.destination.promote_mirror(request).await.map(drop)
         });
         let promotions = stream::iter(Vec::from_iter(promotions)).buffer_unordered(CONCURRENCY);
         let promoted = async {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use kontiki_archive::Error as BackupError;
 use kontiki_archive::standby::{self, State};
-use kontiki_client::latest::{SwitchPrimaryRequest, SwitchStatus, SwitchStep};
+use kontiki_client::v1::{SwitchPrimaryRequest, SwitchStatus, SwitchStep};
 use kontiki_client::{Admin, v1};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -66,7 +66,7 @@ impl Standby {
         }
         let state = standby::describe(&self.standby).await?;
         let (new, old) = (status(&state)?, state.backup.unwrap_or_default().cluster_id);
-        // The switch is complete without this step. The old primary may be gone, or too old for it.
+        // The switch is complete without this step. The old primary may be gone.
         let (admin, number) = (self.primary.admin(), new.decided_number);
         let finish = take_step(&admin, SwitchStep::Finish, number, &old, &new);
         if !matches!(timeout(PRIMARY_TIMEOUT, Box::pin(finish)).await, Ok(Ok(()))) {
@@ -177,7 +177,7 @@ impl Standby {
 }
 
 fn status(state: &State) -> Result<SwitchStatus, Error> {
-    let text = "a node's release has no planned switches: upgrade both clusters";
+    let text = "a cluster reports no status of planned switches: check that it is healthy";
     state.switch_status.clone().ok_or_else(|| Error::Conflict(text.to_owned()))
 }
 
@@ -192,7 +192,7 @@ async fn take_step(
     (request.step, request.number) = (step.into(), number);
     primary_id.clone_into(&mut request.primary_id);
     request.standby_id.clone_from(&standby.cluster_id);
-    admin.latest().switch_primary(request).await?;
+    admin.switch_primary(request).await?;
     Ok(())
 }
 

@@ -47,7 +47,6 @@ struct NodeReport {
     /// The partitions in which something has expired, by id.
     expired: HashMap<u64, Expired>,
     readers: Vec<Reader>,
-    has_readers: bool,
     discards: Vec<Discard>,
     groups: Vec<Group>,
     /// Shards whose groups are all in `groups`.
@@ -101,7 +100,6 @@ impl NodeReport {
         self.discards.extend(part.discards);
         self.groups.extend(part.groups);
         self.readers.extend(part.readers);
-        self.has_readers |= part.has_readers;
         self.has_transactions |= part.has_transactions;
         self.group_shards.extend(part.group_shards);
         self.busy += Duration::from_micros(part.busy_us.into());
@@ -218,9 +216,7 @@ impl Sample {
     pub(super) fn queue_stats(&self, queue: u64, before: Option<&Self>) -> Option<QueueStats> {
         let earlier = before.and_then(|before| before.queue(queue));
         let (queue, bytes) = self.queue(queue)?;
-        // Earlier releases do not report `moved`.
-        let is_stalled = queue.moved.is_some()
-            && earlier.is_some_and(|(it, _)| it.moving > 0 && it.moved == queue.moved);
+        let is_stalled = earlier.is_some_and(|(it, _)| it.moving > 0 && it.moved == queue.moved);
         Some(QueueStats {
             available: queue.available,
             leased: queue.leased,
@@ -236,7 +232,7 @@ impl Sample {
         })
     }
 
-    /// Returns the outcomes of a queue's recent deliveries. Earlier releases report none.
+    /// Returns the outcomes of a queue's recent deliveries.
     pub(super) fn outcomes(&self, queue: u64) -> Outcomes {
         let found = self.queue(queue).and_then(|(queue, _)| queue.progress.clone());
         let progress = found.unwrap_or_default();
@@ -285,8 +281,7 @@ impl Sample {
 
     /// Whether [`readers`](Self::readers) covers every node that clients are likely to reach.
     pub(super) fn has_all_readers(&self, services: &Services) -> bool {
-        self.reports.values().all(|report| report.has_readers)
-            && !self.unresponsive.iter().any(|node| services.node.raft.reachable(NodeId(*node)))
+        !self.unresponsive.iter().any(|node| services.node.raft.reachable(NodeId(*node)))
     }
 
     /// Returns the recent discards of all nodes, by reason and object.

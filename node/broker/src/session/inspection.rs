@@ -29,8 +29,7 @@ impl Session {
     #[boxed]
     pub async fn summarize_queue(&self, scan: QueueScan) -> Result<SummaryPage, Error> {
         let call = self.caller.start(Verb::SummarizeQueue, &scan.queue)?;
-        let (node, queues) = (&self.services.node, &self.services.queues);
-        let step = inspection::summarize(node, queues, &scan, self.readable_subjects());
+        let step = inspection::summarize(&self.services.queues, &scan, self.readable_subjects());
         let mut page = call.finish(step.await)?;
         for group in &mut page.groups {
             if self.caller.redact_name(Kind::Queue, &mut group.origin) {
@@ -43,8 +42,8 @@ impl Session {
     /// Deletes up to 1,000 messages by their ids, also if they are leased.
     ///
     /// # Errors
-    /// The queue does not exist, an id is malformed, the number of ids is out of range, the feature
-    /// level is too low, or the leader does not respond in time.
+    /// The queue does not exist, an id is malformed, the number of ids is out of range, or the leader
+    /// does not respond in time.
     #[boxed]
     pub async fn delete_messages(&self, queue: &str, ids: Vec<String>) -> Result<Deleted, Error> {
         let detail = || format!("ids={}", ids.len());

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use kontiki_client::{
-    Client, Consumer, ConsumerOptions, Fetched, Isolation, OutOfRange, Position, latest, v1,
+    Client, Consumer, ConsumerOptions, Fetched, Isolation, OutOfRange, Position, v1,
 };
 
 use super::conversion::ConversionArgs;
@@ -56,7 +56,7 @@ pub struct ConsumeArgs {
     #[arg(long, value_name = "WHERE", allow_hyphen_values = true)]
     from: Option<Start>,
     /// Exit after this many records
-    #[arg(long = "count", alias = "max-records", value_name = "NUMBER")]
+    #[arg(long = "count", value_name = "NUMBER")]
     max_records: Option<u64>,
     /// Exit at the current end of the topic instead of waiting for new records
     #[arg(long)]
@@ -237,38 +237,36 @@ async fn start_offsets(
 }
 
 /// For each topic, partition and end offset, returns the offset of the `count`th record before that
-/// end. With older nodes, it can be below the log start.
+/// end, or the log start if there are fewer.
 pub(super) async fn rewind(
     client: &Client,
     ends: &[(String, u32, u64)],
     count: u64,
     is_uncommitted: bool,
 ) -> Result<Vec<u64>, CommandError> {
-    use latest::list_offsets_request::{Query, query::At};
-
     let isolation = match is_uncommitted {
         true => v1::IsolationLevel::ReadUncommitted,
         false => v1::IsolationLevel::ReadCommitted,
     };
-    let (admin, mut offsets) = (client.admin().latest(), Vec::with_capacity(ends.len()));
+    let (admin, mut offsets) = (client.admin(), Vec::with_capacity(ends.len()));
     for chunk in ends.chunks(QUERIES_MAX) {
         let queries = chunk.iter().map(|(topic, partition, end)| Query {
             topic: topic.clone(),
             partition: *partition,
-            at: Some(At::Latest(true)),
+            // Without `at`, a node that ignores `last_records` refuses the query.
+            at: (count == 0).then_some(At::Latest(true)),
             last_records: count,
             before_offset: *end,
         });
         let (queries, isolation) = (queries.collect(), isolation.into());
-        let request = latest::ListOffsetsRequest { queries, routing: 0, isolation };
+        let request = v1::ListOffsetsRequest { queries, routing: 0, isolation };
         let results = admin.list_offsets(request).await?.results;
         for ((topic, partition, end), result) in chunk.iter().zip(results) {
             if let Some(error) = result.error {
                 let error = CommandError::from(kontiki_client::Error::from(error));
                 return Err(error.context(format!("{topic}/{partition}")));
             }
-            // An older node returns the latest offset.
-            offsets.push(result.offset.min(end.saturating_sub(count)));
+            offsets.push(result.offset.min(*end));
         }
     }
     Ok(offsets)
@@ -287,8 +285,10 @@ async fn offsets(
             topic: topic.to_owned(),
             partition: *partition,
             at: Some(at),
+            ..Default::default()
         });
-        let request = v1::ListOffsetsRequest { queries: queries.collect(), routing: 0 };
+        let request =
+            v1::ListOffsetsRequest { queries: queries.collect(), routing: 0, ..Default::default() };
         for result in client.list_offsets(request).await?.results {
             if let Some(error) = result.error {
                 let error = CommandError::from(kontiki_client::Error::from(error));

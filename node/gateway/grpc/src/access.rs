@@ -5,8 +5,8 @@ use kontiki_broker::access::{
     Kind, LoginKind, NewUser, Question, Quota, QuotaChange, ResourceNames, Right, Rights, Rule,
     RuleRow, RuleSubject, User, UserChange, rule_warning,
 };
-use kontiki_proto::latest as v1;
-use kontiki_proto::latest::access_server::Access;
+use kontiki_proto::v1;
+use kontiki_proto::v1::access_server::Access;
 use kontiki_state::catalog::Origin;
 use kontiki_state::catalog::access::ROLES;
 
@@ -259,7 +259,7 @@ const KINDS: [(v1::ResourceKind, Kind); 9] = [
     (v1::ResourceKind::Subject, Kind::Subject),
 ];
 
-/// Refuses two different resource kinds, because older nodes would choose the other one.
+/// Refuses two different resource kinds, because either could be the intended one.
 fn requested_rule(request: v1::AddRuleRequest) -> Result<Rule, Error> {
     let v1::AddRuleRequest { rule, resource_kind } = request;
     let mut rule = rule.unwrap_or_default();

@@ -12,7 +12,7 @@
 //! * `damage`: the problems of damaged record batches
 //! * `fitness`: the problems of slow and isolated nodes, and of links
 //! * `grace`: a running grace period, and one that low disk space has ended
-//! * `membership`: the problem of a node that has not joined
+//! * `membership`: the problems of a node that has not joined, or waits for an upgrade
 //! * `overload`: the resources of which nodes are short
 //! * `placement`: the problems of blocked moves and too few shards
 //! * `restore`: the problem of an unfinished restore, and the notice of a standby
@@ -82,7 +82,6 @@ struct CheckState {
 struct CheckResult {
     description: Arc<ClusterDescription>,
     ready: Result<(), String>,
-    has_caught_up: bool,
 }
 
 impl Health {
@@ -99,7 +98,7 @@ impl Health {
                 readiness: Readiness::new(now),
                 problem_log: ProblemLog::default(),
             }),
-            latest: Mutex::new(CheckResult { description, ready, has_caught_up: false }),
+            latest: Mutex::new(CheckResult { description, ready }),
         }
     }
 
@@ -107,9 +106,7 @@ impl Health {
     pub(crate) fn reset(&self) {
         let mut checks = self.checks.lock().expect("nothing panics under this lock");
         checks.readiness = Readiness::new(Instant::now());
-        let mut latest = self.latest();
-        latest.ready = Err("the node is rejoining its cluster".to_owned());
-        latest.has_caught_up = false;
+        self.latest().ready = Err("the node is rejoining its cluster".to_owned());
     }
 
     fn issuers(&self) -> IssuerReport {
@@ -167,6 +164,7 @@ impl Cluster {
         description.problems.extend(self.grace_notice());
         description.problems.extend(access::unenforced_rules(&self.view().reports));
         description.problems.extend(self.membership_problem(description.time_ms));
+        description.problems.extend(self.upgrade_problem(description.time_ms));
         description.problems.sort_by_key(|problem| problem.kind);
         description
     }
@@ -186,6 +184,9 @@ impl Cluster {
         }
         if self.0.raft.shard(ShardId::CATALOG).is_some_and(|catalog| catalog.is_withdrawn()) {
             return Err("the disk of this node is stalled: use another node".to_owned());
+        }
+        if let Some(Problem { text, advice, .. }) = self.upgrade_problem(0) {
+            return Err(format!("{text}: {advice}"));
         }
         self.0.health.latest().ready.clone()?;
         if self.latest().is_halted(ShardId::CATALOG) {
@@ -281,9 +282,7 @@ impl Cluster {
             seen.shards.sort_by_key(|shard| shard.shard);
             (Arc::new(seen), ready)
         });
-        let has_caught_up = readiness.is_caught_up();
-        *health.latest() =
-            CheckResult { description: Arc::clone(&description), ready, has_caught_up };
+        *health.latest() = CheckResult { description: Arc::clone(&description), ready };
         description
     }
 }

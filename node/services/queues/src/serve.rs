@@ -26,7 +26,6 @@ use tokio::time::Instant;
 
 pub(crate) use self::records::load_local;
 use self::records::{MessageRecords, load, mark_qualified, postponement_ms, to_delivered};
-use crate::consumers::detached_error;
 use crate::consumers::{ConsumerStats, leader};
 use crate::delivery::dispatcher::PendingReceive;
 use crate::delivery::leased::LeaseGuard;
@@ -91,7 +90,7 @@ impl Queues {
     ) -> Result<Option<QueueCounts>, kontiki_storage::Error> {
         let (view, space) = replica.view();
         let counts = count(view.as_ref(), space, queue, partition)?;
-        let consumers = Some(consumers_of(self, replica, queue));
+        let consumers = consumers_of(self, replica, queue);
         Ok(counts.map(|counts| QueueCounts { consumers, ..counts }))
     }
 }
@@ -131,9 +130,6 @@ async fn receive(
     let queue = PartitionId(receive.queue);
     let waits = Duration::from_millis(receive.wait_ms.into());
     let mut until = (reading.started + waits).min(reading.deadline);
-    if receive.continues == Some(true) {
-        return Err(detached_error());
-    }
     if let Some(deliveries) = receive.deliveries.clone() {
         if receive.wait_ms == 0 {
             return empty_response(reading, until).await;
@@ -329,8 +325,7 @@ async fn admit(
         read_ahead: receive.read_ahead.unwrap_or(0),
         recipient: receive.recipient.clone(),
     };
-    let (queue, is_exclusive) = (PartitionId(receive.queue), receive.sole == Some(true));
-    queues.admit_receive(reading.replica, queue, params, is_exclusive, until)
+    queues.admit_receive(reading.replica, PartitionId(receive.queue), params, until)
 }
 
 fn check_in_flight(
@@ -418,7 +413,6 @@ fn scan_messages(
                 acquired: message.acquired,
                 failed: message.failed,
                 first_ms: message.first_acquired_ms,
-                has_more: None,
                 is_qualified: None,
                 append_time_ms: batch.row.append_time,
                 state: standing.number(),
@@ -477,10 +471,10 @@ async fn counts(
     let (shard, time_ms) = (reading.replica.id(), reading.replica.time_ms());
     let parts = states.into_iter().zip(found).zip(ids).map(|((state, counts), id)| {
         let counts = state.and_then(|_| counts.ok_or_else(deleted_error));
-        let consumers = Some(consumers_of(queues, reading.replica, PartitionId(*id)));
+        let consumers = consumers_of(queues, reading.replica, PartitionId(*id));
         let complete = |counts: QueueCounts| {
             let samples = queues.trends.samples((shard, PartitionId(*id)), time_ms, &counts);
-            QueueCounts { consumers, samples: Some(samples), ..counts }
+            QueueCounts { consumers, samples, ..counts }
         };
         counts.map(complete).into()
     });
@@ -535,10 +529,10 @@ fn count(
             purged,
             duplicates,
         ],
-        consumers: None,
-        processing: Some([failed, processing_ms, timed]),
-        samples: None,
-        message_bytes: Some([state.bytes, state.leased_bytes]),
+        consumers: QueueConsumers::default(),
+        processing: [failed, processing_ms, timed],
+        samples: Vec::new(),
+        message_bytes: [state.bytes, state.leased_bytes],
         limit_usage: partition.kind.queue().map(|settings| state.limit_usage(settings).into()),
     }))
 }

@@ -1,8 +1,8 @@
 //! Stores in-flight messages in pages: one row for every [`PAGE_OFFSETS`] consecutive offsets.
 //!
 //! Messages are mostly leased and acknowledged in offset order, so a command writes one row for
-//! many of them. A page has the key of its first offset. Below [`FeatureLevel::DELIVERY_PAGES`],
-//! each message has its own row, which is merged into its page when that page first changes.
+//! many of them. A page has the key of its first offset. Below feature level 9, each message has
+//! its own row, which is merged into its page when that page first changes.
 
 use bytes::Bytes;
 use kontiki_storage::id::{Offset, PartitionId, ShardId};
@@ -14,7 +14,6 @@ use super::delivery::{DeliveryRow, DeliveryState};
 use super::machine::{Queue, QueueContext};
 use crate::codec;
 use crate::level::FeatureLevel;
-use crate::mutant::{self, Mutant};
 
 /// The first byte of a page. The row of a single message begins with 1.
 const VERSION: u8 = 2;
@@ -116,9 +115,7 @@ impl Queue {
         for page in pages {
             let offsets = page..Offset(page.0 + PAGE_OFFSETS);
             for offset in self.unpaged.extract_if(offsets, |_| true) {
-                if !mutant::is(Mutant::UpgradeKeepsDeliveryRows) {
-                    ctx.delete(keys::delivery(ctx.space, ctx.id, offset));
-                }
+                ctx.delete(keys::delivery(ctx.space, ctx.id, offset));
             }
             let key = keys::delivery(ctx.space, ctx.id, page);
             match self.encode_page(page) {

@@ -1,17 +1,15 @@
 //! `kontiki cluster describe`: prints nodes and shards as tables.
 
-use kontiki_client::{Admin, latest as v1};
+use kontiki_broker::FeatureLevel;
+use kontiki_client::{Admin, v1};
 use serde_json::{Value, json};
 
 use super::{autopilot, health};
 use crate::commands::output::{self, format_duration, line, list};
 use crate::commands::{CommandError, moves};
 
-/// The feature level from which all nodes can list partition moves.
-const PARTITION_MOVES_LEVEL: u32 = 9;
-
 pub(super) async fn run(admin: &Admin, json: bool) -> Result<(), CommandError> {
-    let cluster = admin.latest().describe_cluster(v1::DescribeClusterRequest {}).await?;
+    let cluster = admin.describe_cluster(v1::DescribeClusterRequest {}).await?;
     let partition_moves = partition_moves(admin, &cluster).await;
     if json {
         let mut document = cluster_json(&cluster);
@@ -52,10 +50,11 @@ async fn partition_moves(
     admin: &Admin,
     cluster: &v1::DescribeClusterResponse,
 ) -> Option<Vec<v1::PartitionMove>> {
-    if cluster.feature_level < PARTITION_MOVES_LEVEL {
-        return Some(Vec::new());
+    // A cluster that is still raising itself would make this call wait until its timeout.
+    if cluster.feature_level < FeatureLevel::FLOOR.0 {
+        return None;
     }
-    match admin.latest().list_partition_moves(v1::ListPartitionMovesRequest::default()).await {
+    match admin.list_partition_moves(v1::ListPartitionMovesRequest::default()).await {
         Ok(response) => Some(response.moves),
         Err(error) => {
             output::notice(&format!("cannot list partition moves: {}", error.message));
@@ -114,9 +113,9 @@ fn shard_health(shard: &v1::ShardDescription) -> String {
     for replica in &health.replicas {
         let node = replica.node_id;
         match replica.state() {
-            v1::ReplicaState::Behind if replica.halted => {
-                problems.push(format!("node {node} behind (halted)"))
-            }
+            // Release 0.3.0 reports a halted replica as behind, and sets only the flag.
+            _ if replica.halted => problems.push(format!("node {node} halted")),
+            v1::ReplicaState::Halted => problems.push(format!("node {node} halted")),
             v1::ReplicaState::CaughtUp | v1::ReplicaState::Unspecified => {}
             v1::ReplicaState::Behind => problems.push(format!("node {node} behind")),
             v1::ReplicaState::Unreachable => problems.push(format!("node {node} unreachable")),
@@ -243,7 +242,7 @@ mod tests {
         health.has_quorum = false;
         health.replicas[0].set_state(v1::ReplicaState::Behind);
         health.replicas[0].halted = true;
-        assert!(shard_health(&shard).starts_with("NO QUORUM, node 1 behind (halted), node 2"));
+        assert!(shard_health(&shard).starts_with("NO QUORUM, node 1 halted, node 2"));
         let healthy = v1::ShardHealth { has_quorum: true, ..Default::default() };
         let shard = v1::ShardDescription { leader: 1, health: Some(healthy), ..Default::default() };
         assert_eq!(shard_health(&shard), "ok");

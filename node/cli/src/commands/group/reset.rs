@@ -114,7 +114,7 @@ async fn commit_offsets(
         let (group, offsets, forget) = (group.to_owned(), chunk.to_vec(), Vec::new());
         let request = v1::ResetOffsetsRequest { group, offsets, forget };
         let failures = match admin.reset_offsets(request).await {
-            // The API reports a group with members as NOT_FOUND, although the group exists.
+            // Release 0.3.0 reports a group with members as NOT_FOUND.
             Err(error) if error.code == codes::GROUP_UNKNOWN_MEMBER => {
                 return Err(CommandError::conflict(error.message));
             }
@@ -234,9 +234,10 @@ async fn list_offsets(
             topic: topic.clone(),
             partition: *partition,
             at: Some(at),
+            ..Default::default()
         };
         let queries = chunk.iter().map(query).collect();
-        let request = v1::ListOffsetsRequest { queries, routing: 0 };
+        let request = v1::ListOffsetsRequest { queries, routing: 0, ..Default::default() };
         let results = client.list_offsets(request).await?.results;
         for (key, result) in chunk.iter().zip(results) {
             if let Some(error) = result.error {

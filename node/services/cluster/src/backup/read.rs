@@ -8,13 +8,12 @@ use kontiki_proto::node::snapshot_part::Row;
 use kontiki_proto::node::{CopyPart, Failure, KnownRange, ReadCopyRequest};
 use kontiki_raft::PeerChannel;
 use kontiki_shards::{Error, boxed};
-use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::restore::BackupId;
 use kontiki_storage::id::{NodeId, ShardId};
 use tokio::sync::mpsc;
 
 use crate::backup::Backups;
-use crate::backup::begin::{backup_id, status_error};
+use crate::backup::begin::backup_id;
 use crate::backup::parts::{self, PartSender};
 
 /// Number of parts to read ahead of the consumer.
@@ -61,10 +60,6 @@ impl Backups {
         secrets: bool,
     ) -> Result<BackupPartStream, Error> {
         parts::validate(shard, &after, &known)?;
-        if secrets {
-            // An older node would remove them.
-            self.node.require_level(FeatureLevel::STANDBY, "a backup with secrets")?;
-        }
         if node == self.node.id {
             return self.read_local(backup, shard, after, known, secrets);
         }
@@ -72,8 +67,10 @@ impl Backups {
         let mut peer = peer.ok_or_else(|| Error::unreachable(node, "address unknown"))?;
         let backup = backup.0.to_vec().into();
         let request = ReadCopyRequest { backup, shard: shard.0, after, known, secrets };
-        let response =
-            peer.read_copy(request).await.map_err(|status| status_error(node, &status))?;
+        let response = peer
+            .read_copy(request)
+            .await
+            .map_err(|status| Error::unreachable(node, status.message()))?;
         let mut stream = response.into_inner();
         let (sender, parts) = mpsc::channel(READ_AHEAD);
         let raft = self.node.raft.clone();

@@ -13,7 +13,6 @@ use kontiki_shards::leader_read::{
 };
 use kontiki_shards::wire::DeliveredMessage;
 use kontiki_shards::{Code, Error, Node};
-use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::partition::read::Batch;
 use kontiki_state::queue::{Grant, read as rows};
 use kontiki_storage::View;
@@ -38,7 +37,6 @@ pub(super) fn to_delivered(grant: &Grant) -> DeliveredMessage {
         acquired: grant.acquired,
         failed: grant.failed,
         first_ms: grant.first_ms,
-        has_more: None,
         is_qualified: None,
         append_time_ms: 0,
         state: 0,
@@ -55,9 +53,6 @@ pub(super) fn postponement_ms(
     base_offset: u64,
     error: &Error,
 ) -> Option<i64> {
-    if !reading.node.supports(FeatureLevel::LOST_BATCHES) {
-        return None;
-    }
     if error.code == Code::BATCH_LOST {
         return Some(LOST_DELAY_MS);
     }
