@@ -74,7 +74,8 @@ def check_missing_member(folder: Path) -> None:
         cluster.start_node(2)
         wait_for_log(cluster, f"{WAITING}.*{NAMES_NODE_3}")
         health = cluster.run("cluster", "health", node=1)
-        if health.returncode == 0 or not re.search(NAMES_NODE_3, health.stdout):
+        is_named = re.search(f"old data is upgraded.*{NAMES_NODE_3}", health.stdout)
+        if health.returncode == 0 or not is_named:
             raise Failure(f"`cluster health` does not name node 3: {health.stdout}{health.stderr}")
         # If this message were stored, the queue would later have other contents.
         queue = next(iter(SPARED_QUEUES))

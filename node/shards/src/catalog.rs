@@ -202,7 +202,7 @@ impl CatalogCopy {
         self.has_reused_ids.load(Ordering::Acquire)
     }
 
-    /// Checks that this cluster is at the floor, and neither a standby nor in an unfinished restore.
+    /// Checks that this cluster is at the floor, and neither a standby nor being restored.
     ///
     /// # Errors
     /// As [`require_floor`](Self::require_floor) and [`error::Error::check_restored`].

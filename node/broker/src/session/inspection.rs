@@ -42,8 +42,8 @@ impl Session {
     /// Deletes up to 1,000 messages by their ids, also if they are leased.
     ///
     /// # Errors
-    /// The queue does not exist, an id is malformed, the number of ids is out of range, or the leader
-    /// does not respond in time.
+    /// The queue does not exist, an id is malformed, the number of ids is out of range, or the
+    /// leader does not respond in time.
     #[boxed]
     pub async fn delete_messages(&self, queue: &str, ids: Vec<String>) -> Result<Deleted, Error> {
         let detail = || format!("ids={}", ids.len());

@@ -23,7 +23,7 @@ pub struct Identity {
     #[n(2)]
     pub membership: Option<Membership>,
     /// The version of the data directory's format: the cluster's feature level, so that releases
-    /// that are too old reject the directory. It is the key layout's version until a level is known.
+    /// that are too old reject the directory. Before that, it is the key layout's version.
     #[n(3)]
     format: u32,
     /// The id of the cluster that this node has started to bootstrap. The node may resume that

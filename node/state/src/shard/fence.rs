@@ -79,8 +79,8 @@ fn check_next_backup(catalog: &Catalog, command: &Command) -> Result<(), Rejecti
     Ok(())
 }
 
-/// A fenced cluster must reach the floor, or it could neither be read nor finish its switch. Earlier
-/// releases refuse that raise, so no member may run one.
+/// A fenced cluster must reach the floor, or it could neither be read nor finish its switch.
+/// Earlier releases refuse that raise, so no member may run one.
 fn is_raise_to_floor(catalog: &Catalog, command: &Command) -> bool {
     let raise = catalog::Command::SetFeatureLevel { level: FeatureLevel::FLOOR };
     let mut members = catalog.nodes().filter(|node| node.state != NodeState::Removed);

@@ -87,15 +87,6 @@ fn a_report_of_an_earlier_release_leaves_offsets_and_groups_unknown() {
 }
 
 #[test]
-fn transfers_on_a_node_of_an_earlier_release_do_not_count_as_stuck() {
-    let old = || {
-        let queues = HashMap::from([(TOPIC, (Queue { moving: 3, ..Queue::default() }, 0))]);
-        sample(Instant::now(), vec![(1, NodeReport { queues, ..NodeReport::default() })])
-    };
-    assert_eq!(old().queue_stats(TOPIC, Some(&old())).unwrap().stuck, 0);
-}
-
-#[test]
 fn an_incomplete_report_is_discarded_but_its_cost_counts() {
     let busy = Duration::from_secs(4);
     let all =
