@@ -59,7 +59,7 @@ pub use self::error::{ControlError, FatalError, ProposeError, ReadError, StartEr
 pub use self::host::{Clock, Dialer, FatalHook, LOOKUP_TIMEOUT};
 pub use self::link::{
     ForeignCaller, ForeignCallers, LinkState, PeerChannel, RaftService, RecipientCheck, Relay,
-    RelayChannels, RelayLookup, is_misdirected,
+    RelayChannels, RelayLookup, SendWindow, is_misdirected,
 };
 pub use self::log::transfers::CopyProgress;
 pub use self::machine::{Machine, MachineFactory, Stamp};

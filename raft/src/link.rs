@@ -38,6 +38,7 @@ pub use self::contact::LinkState;
 pub(crate) use self::copy_source::CopySource;
 pub use self::foreign::{ForeignCaller, ForeignCallers};
 pub(crate) use self::network::NetworkFactory;
+pub use self::outbox::SendWindow;
 pub(crate) use self::quorum_probe::QuorumProbe;
 pub use self::recipient::{PeerChannel, RecipientCheck, is_misdirected};
 pub use self::relay::{Relay, RelayChannels, RelayLookup};

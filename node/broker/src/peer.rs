@@ -90,16 +90,13 @@ impl Peer for PeerService {
         Ok(Response::new(self.0.node().serve_read(request.into_inner()).await))
     }
 
-    type ConsumeStream = ReceiverStream<Result<ConsumeResponse, Status>>;
+    type ConsumeStream = BoxStream<'static, Result<ConsumeResponse, Status>>;
 
     async fn consume(
         &self,
         request: Request<Streaming<ConsumeRequest>>,
     ) -> Result<Response<Self::ConsumeStream>, Status> {
-        let (sender, receiver) = mpsc::channel(64);
-        let task = Arc::clone(self.0.node()).serve_consumers(request.into_inner(), sender);
-        self.0.node().spawn("forwarded consumers", task);
-        Ok(Response::new(ReceiverStream::new(receiver)))
+        Ok(Response::new(self.0.node().serve_reads(request.into_inner())))
     }
 
     async fn barrier(

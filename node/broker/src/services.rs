@@ -85,8 +85,8 @@ impl ReadHandler for Services {
                 Request::AppendEvents(appends) => {
                     return self.events.serve_append(&reading, &appends).await;
                 }
-                Request::ReadEvents { request: query, wait_ms } => {
-                    return self.events.serve_read(&reading, &query, wait_ms).await;
+                Request::ReadEvents { request: query, wait_ms, bytes_max, .. } => {
+                    return self.events.serve_read(&reading, &query, wait_ms, bytes_max).await;
                 }
                 Request::EventVisibility(query) => {
                     return Events::serve_visibility(&reading, &query).await;

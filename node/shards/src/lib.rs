@@ -10,6 +10,7 @@
 //! * `commands`: proposing commands; [`batcher`]: merging calls to a partition into one command
 //! * [`wire`]: read requests between nodes; `read`: sending them; [`leader_read`]: serving them
 //! * [`standing`]: receives that keep their credit, and have many responses
+//! * [`outbox`]: the window and the turns of the reads that another node has forwarded
 //! * `route`: ordered delivery to a shard's leader, across leader changes
 //! * `serve`: handlers for the proposals and reads of other nodes
 //! * `machine`, `catalog`, `hub`: the replicas' state machines, and change notifications
@@ -57,6 +58,7 @@ pub mod moves;
 mod name_filter;
 mod node;
 pub mod options;
+pub mod outbox;
 mod read;
 mod read_limits;
 mod refusal_log;

@@ -382,6 +382,8 @@ impl Node {
     pub fn register(&self, broker: &mut Registry) {
         let help = "Fetches that are waiting for records";
         broker.register("fetch_waiting", help, self.reads_waiting.clone());
+        let help = "Reads of other nodes that have waited for their turn on a full link";
+        broker.register("read_link_waits", help, self.reads.link_waits.clone());
         let help = "Writes refused because a value did not match the destination's schema_subject";
         broker.register("schema_refusals", help, self.schema_refusals.clone());
         let help = "1 while this node is cut off from its peers and sends its clients elsewhere";

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 
 use crate::batch_cache::BatchCache;
@@ -17,6 +18,8 @@ use crate::options::FetchOptions;
 /// The node's limits on read memory and on waiting reads.
 pub struct ReadLimits {
     pub(crate) batches: BatchCache,
+    /// Counts the reads of other nodes that have waited for their turn on a link.
+    pub(crate) link_waits: Counter,
     memory: Arc<Memory>,
     budget: Arc<Budget>,
     bytes_max: usize,
@@ -34,6 +37,7 @@ impl ReadLimits {
     pub fn new(options: &FetchOptions, gauge: Gauge, memory: &Arc<Memory>) -> Self {
         Self {
             batches: BatchCache::new(memory.limit()),
+            link_waits: Counter::default(),
             memory: Arc::clone(memory),
             budget: Budget::new(options.response_bytes_max),
             bytes_max: options.response_bytes_max,

@@ -1,5 +1,7 @@
 //! Handles the requests of other nodes to the local replicas: proposals, reads and read barriers.
 
+mod reads;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,23 +9,19 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use kontiki_proto::node::{
-    BarrierRequest, BarrierResponse, ConsumeRequest, ConsumeResponse, Failure, ProposeRequest,
-    ProposeResponse, ReadRequest, ReadResponse, propose_request,
+    BarrierRequest, BarrierResponse, Failure, ProposeRequest, ProposeResponse, propose_request,
 };
 use kontiki_raft::{Expiry, Timing};
 use kontiki_state::queue::{self, ConsumerWakeup};
 use kontiki_state::shard::{self, Envelope};
 use kontiki_storage::id::{NodeId, PartitionId, ShardId};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tonic::{Status, Streaming};
 
 use crate::boxed;
 use crate::error::{Code, Error, Kind};
 use crate::node::Node;
-use crate::read::ReadOutput;
-use crate::standing::{DeliverySender, ResponseSender};
-use crate::wire::Request;
 
 impl Node {
     /// Submits a forwarded proposal to the local replica, or rejects it. It is never forwarded
@@ -60,76 +58,6 @@ impl Node {
                 },
             }
         }
-    }
-
-    /// Serves a forwarded read as the leader.
-    pub async fn serve_read(&self, request: ReadRequest) -> ReadResponse {
-        self.respond_to_read(request, None).await
-    }
-
-    /// Handles the stream of another node's standing receives. They are canceled when it ends.
-    #[boxed]
-    pub async fn serve_consumers(
-        self: Arc<Self>,
-        mut requests: Streaming<ConsumeRequest>,
-        responses: ResponseSender,
-    ) {
-        let mut credits = BTreeMap::<u64, watch::Sender<_>>::new();
-        while let Ok(Some(ConsumeRequest { id, read, credit })) = requests.message().await {
-            let Some(credit) = credit else {
-                credits.remove(&id);
-                continue;
-            };
-            let Some(read) = read else {
-                credits.get(&id).map(|known| known.send_replace(credit));
-                continue;
-            };
-            let (sender, receiver) = watch::channel(credit);
-            credits.insert(id, sender);
-            let deliveries = DeliverySender::remote(id, receiver, responses.clone());
-            let (node, responses) = (Arc::clone(&self), responses.clone());
-            // A read from the disk must not delay the other consumers.
-            self.spawn("standing receive", async move {
-                let read = Some(node.respond_to_read(read, Some(deliveries)).await);
-                // The stream may have ended.
-                let _ = responses.send(Ok(ConsumeResponse { id, read, is_last: true })).await;
-            });
-        }
-    }
-
-    async fn respond_to_read(
-        &self,
-        request: ReadRequest,
-        deliveries: Option<DeliverySender>,
-    ) -> ReadResponse {
-        let ReadRequest { shard, request, timeout_ms } = request;
-        let deadline = Instant::now() + Duration::from_millis(timeout_ms.into());
-        match self.dispatch_read(ShardId(shard), &request, deliveries, deadline).await {
-            Ok(ReadOutput { response, payloads }) => {
-                ReadResponse { failure: None, response: response.encode(), payloads }
-            }
-            Err(error) => {
-                ReadResponse { failure: Some(Failure::from(&error)), ..ReadResponse::default() }
-            }
-        }
-    }
-
-    async fn dispatch_read(
-        &self,
-        shard: ShardId,
-        request: &[u8],
-        deliveries: Option<DeliverySender>,
-        deadline: Instant,
-    ) -> Result<ReadOutput, Error> {
-        let replica = self.raft.shard(shard);
-        let replica = replica.ok_or_else(|| Error::not_leader(&format!("shard {shard}"), None))?;
-        self.catalog.require_floor()?;
-        let handler = self.read_handler().ok_or_else(Error::stopping)?;
-        let mut request = Request::decode(request)?;
-        if let Request::Receive(receive) = &mut request {
-            receive.deliveries = deliveries;
-        }
-        handler.serve(replica, request, deadline).await
     }
 
     /// Confirms that the local replica leads the shard, and returns an index that the caller must

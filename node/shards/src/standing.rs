@@ -10,11 +10,11 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 pub use kontiki_proto::node::Credit;
-use kontiki_proto::node::{ConsumeResponse, ReadResponse};
+use kontiki_proto::node::ReadResponse;
 use tokio::sync::{mpsc, watch};
-use tonic::Status;
 
 use crate::error::Error;
+use crate::outbox::Flow;
 
 /// Not a setting, because both nodes must agree on it.
 const WINDOW_BYTES: u64 = 2 << 20;
@@ -28,9 +28,6 @@ const INBOX_MAX: usize = (WINDOW_BYTES / DELIVERY_BYTES_MIN) as usize + 2;
 
 /// Counts the payloads that another node has sent against this node's memory.
 pub(crate) type Charge = Arc<dyn Fn(Vec<Bytes>) -> Result<Vec<Bytes>, Error> + Send + Sync>;
-
-/// The sending side of the stream that all standing receives of one node share.
-pub type ResponseSender = mpsc::Sender<Result<ConsumeResponse, Status>>;
 
 /// An entry of an [`Inbox`].
 #[derive(Debug)]
@@ -100,7 +97,7 @@ impl Inbox {
 #[derive(Clone)]
 enum Sink {
     Inbox(mpsc::Sender<Box<InboxEvent>>, Charge),
-    Stream(u64, ResponseSender),
+    Stream(u64, Flow),
 }
 
 /// The leader's end.
@@ -113,8 +110,8 @@ pub struct DeliverySender {
 
 impl DeliverySender {
     /// Creates the end of the receive that has this `id` in another node's stream.
-    pub(crate) fn remote(id: u64, credits: watch::Receiver<Credit>, to: ResponseSender) -> Self {
-        Self { credits, sink: Sink::Stream(id, to), sent_bytes: 0 }
+    pub(crate) fn remote(id: u64, credits: watch::Receiver<Credit>, flow: &Flow) -> Self {
+        Self { credits, sink: Sink::Stream(id, flow.clone()), sent_bytes: 0 }
     }
 
     /// Returns the current credit.
@@ -140,9 +137,8 @@ impl DeliverySender {
             Sink::Inbox(inbox, _) => {
                 inbox.send(Box::new(InboxEvent::Delivery(response, payloads))).await.is_ok()
             }
-            Sink::Stream(id, stream) => {
-                let read = Some(ReadResponse { failure: None, response, payloads });
-                stream.send(Ok(ConsumeResponse { id: *id, read, is_last: false })).await.is_ok()
+            Sink::Stream(id, flow) => {
+                flow.send(*id, ReadResponse { failure: None, response, payloads }, false)
             }
         }
     }

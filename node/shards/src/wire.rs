@@ -9,6 +9,7 @@ mod isolation;
 mod moves;
 mod queue;
 mod select;
+mod size;
 mod timing;
 
 use bytes::Bytes;
@@ -126,6 +127,12 @@ pub enum Request {
         /// The time to wait for new events.
         #[n(1)]
         wait_ms: u32,
+        /// The store, against whose share of a link the response counts.
+        #[n(2)]
+        partition: Option<u64>,
+        /// The size to which the leader cuts the page for a full link.
+        #[cbor(skip)]
+        bytes_max: Option<u32>,
     },
     /// Get the state of events, in the encoding of the event service.
     #[n(30)]

@@ -2,7 +2,7 @@
 //!
 //! Queues are bounded in bytes, but deadlines are in seconds. A window converts one into the other:
 //! each completed write shows how many bytes finish in the target time. A node has a window for
-//! each shard, and a gateway has one for each source of pipelined writes.
+//! each shard and for its feeds, and a gateway has one for each source of pipelined writes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,6 +19,10 @@ const BASE_LATENCY_MAX: Duration = Duration::from_millis(1_500);
 const GROWTH_MAX: f64 = 8.0;
 /// A limit that no write has confirmed for this long may describe another network.
 const VALIDITY: Duration = Duration::from_secs(10);
+/// The range of the target time, and the smallest limit, of [`WriteWindow::finish_unordered`].
+const UNORDERED_TARGET_MIN: Duration = Duration::from_secs(1);
+const UNORDERED_TARGET_MAX: Duration = Duration::from_millis(2_500);
+const UNORDERED_BYTES_MIN: usize = 128 << 10;
 
 /// An adaptive limit on the bytes in flight. The last write may exceed it.
 #[derive(Debug)]
@@ -50,10 +54,12 @@ impl Default for WriteWindow {
 }
 
 impl WriteWindow {
-    /// The smallest limit.
+    /// The smallest limit that [`Self::finish`] sets.
     pub const BYTES_MIN: usize = 512 << 10;
 
-    pub(crate) fn new(initial: usize) -> Self {
+    /// Returns a window with a limit of `initial` bytes.
+    #[must_use]
+    pub fn new(initial: usize) -> Self {
         Self {
             in_flight: Budget::new(usize::MAX),
             initial,
@@ -68,6 +74,12 @@ impl WriteWindow {
     #[must_use]
     pub fn is_open(&self) -> bool {
         self.in_flight.used() < self.limit
+    }
+
+    /// Returns the size to which a write should be cut: the free bytes, or a quarter of the limit.
+    #[must_use]
+    pub fn room(&self) -> usize {
+        self.limit.saturating_sub(self.in_flight.used()).max(self.limit / 4)
     }
 
     /// Returns the recent latency of writes that wait behind others; zero if there are none.
@@ -100,7 +112,27 @@ impl WriteWindow {
         self.loaded_latency = if bytes < Self::BYTES_MIN { Duration::ZERO } else { latency };
         let target = QUEUE_TARGET + self.base_latency * 3 / 2;
         let ratio = target.div_duration_f64(latency).min(GROWTH_MAX);
-        let limit = ((bytes as f64 * ratio) as usize).max(Self::BYTES_MIN);
+        self.resize(((bytes as f64 * ratio) as usize).max(Self::BYTES_MIN), ratio, now);
+    }
+
+    /// Like [`Self::finish`], for writes to several shards. Such a write can finish before those
+    /// ahead of it, so the limit grows only in proportion to its own size. The latencies also vary
+    /// more, so the target time is shorter.
+    pub fn finish_unordered(&mut self, slot: WriteSlot) {
+        let (now, bytes) = (Instant::now(), slot.bytes_ahead + slot.bytes);
+        let latency = (now - slot.started_at).max(Duration::from_micros(1));
+        if bytes < 2 * UNORDERED_BYTES_MIN || latency < self.base_latency {
+            self.base_latency = latency;
+        }
+        let target = (self.base_latency * 3 / 2).clamp(UNORDERED_TARGET_MIN, UNORDERED_TARGET_MAX);
+        let ratio = target.div_duration_f64(latency).min(GROWTH_MAX);
+        let limit_max = self.limit + (slot.bytes as f64 * (ratio - 1.0).max(0.0)) as usize;
+        let limit = ((bytes as f64 * ratio) as usize).min(limit_max);
+        self.resize(limit.max(UNORDERED_BYTES_MIN), ratio, now);
+    }
+
+    /// Applies the `limit` of a write whose target time was `ratio` times its latency.
+    fn resize(&mut self, limit: usize, ratio: f64, now: Instant) {
         // An early response is no reason to shrink: the clients may have had no more to send.
         if ratio < 1.0 || limit >= self.limit {
             self.limit = limit;

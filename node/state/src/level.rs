@@ -43,6 +43,8 @@ impl FeatureLevel {
     pub const SPARING_RAISES: Self = Self(12);
     /// The feature level that every member must support for a fenced cluster to reach the floor.
     pub const FENCED_RAISES: Self = Self(12);
+    /// The feature level from which a node's reads of messages from another share a window.
+    pub const READ_WINDOWS: Self = Self(12);
     /// The newest level that this release supports.
     pub const NEWEST: Self = Self(12);
 

@@ -17,15 +17,13 @@ use kontiki_storage::id::{NodeId, ReplicaId};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use self::window::Window;
+pub use self::window::SendWindow;
 use super::fragments::Unsent;
 use super::{BATCH_BYTES_MAX, BATCH_FRAMES_MAX, frame_bytes};
 use crate::load::{CLIENT_WEIGHT, Load, Peak};
 
 /// The session of receipts, which no other request has.
 pub(super) const RECEIPT_SESSION: u64 = 0;
-/// A larger frame is split even on a fast link, because encoding it would occupy a thread for long.
-const UNSPLIT_BYTES_MAX: usize = 4 << 20;
 /// Shorter waits for the link are not worth recording.
 const RECORDED_WAIT_MIN: Duration = Duration::from_millis(2);
 
@@ -55,7 +53,7 @@ struct State {
     shards: BTreeMap<u32, ShardQueue>,
     /// The virtual time of the last frame. An idle shard continues from it, and saves no credit.
     virtual_time: u64,
-    window: Window,
+    window: SendWindow,
     is_closed: bool,
     wait: Peak,
 }
@@ -73,7 +71,7 @@ impl Outbox {
         let state = State {
             shards: BTreeMap::new(),
             virtual_time: 0,
-            window: Window::new(),
+            window: SendWindow::default(),
             is_closed: false,
             wait: Peak::default(),
         };
@@ -116,7 +114,7 @@ impl Outbox {
         self.update(|state| state.window.on_receipt());
     }
 
-    /// See [`Window::tick`].
+    /// See [`SendWindow::tick`].
     pub(super) fn tick(&self) -> usize {
         self.update(|state| state.window.tick())
     }
@@ -179,7 +177,7 @@ impl State {
     fn next_frame(&mut self, load: &Load) -> Option<(Frame, usize)> {
         let waiting = self.shards.values_mut().filter(|queue| !queue.frames.is_empty());
         let queue = waiting.min_by_key(|queue| queue.virtual_time)?;
-        let (next, limit) = (queue.frames.front_mut()?, self.window.limit().min(UNSPLIT_BYTES_MAX));
+        let (next, limit) = (queue.frames.front_mut()?, self.window.unsplit_bytes_max());
         if frame_bytes(&next.frame) > limit {
             next.unsent = Unsent::take(&mut next.frame);
         }

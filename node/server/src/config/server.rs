@@ -147,10 +147,10 @@ pub struct DialOptions {
     /// connections that carry data wait longer. At least 100; default 3,000.
     pub keepalive_timeout_ms: u64,
     /// HTTP/2 flow-control window per stream: unread response bytes that a peer may send. 65,535
-    /// ..= 2^31 - 1; default 4 MiB.
+    /// ..= 2^31 - 1; default 16 MiB.
     pub stream_window_bytes: u32,
     /// HTTP/2 flow-control window per connection: unread response bytes that a peer may send.
-    /// 65,535 ..= 2^31 - 1; default 16 MiB.
+    /// 65,535 ..= 2^31 - 1; default 32 MiB.
     pub connection_window_bytes: u32,
     /// Maximum number of peer addresses with a cached connection. At least 1; default 1,024.
     pub addresses_max: usize,
@@ -162,8 +162,8 @@ impl Default for DialOptions {
             connect_timeout_ms: 2_000,
             keepalive_ms: 2_000,
             keepalive_timeout_ms: 3_000,
-            stream_window_bytes: 4 << 20,
-            connection_window_bytes: 16 << 20,
+            stream_window_bytes: kontiki_raft::PEER_WINDOW_BYTES,
+            connection_window_bytes: 2 * kontiki_raft::PEER_WINDOW_BYTES,
             addresses_max: 1_024,
         }
     }

@@ -16,7 +16,7 @@ mod tags;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_shards::{Error, Kind, PartitionLocation, boxed};
+use kontiki_shards::{Code, Error, Kind, PartitionLocation, boxed};
 use kontiki_state::mutant::{self, Mutant};
 use tokio::time::Instant;
 
@@ -40,7 +40,13 @@ impl Events {
     /// The request is invalid, or the store does not exist or is unavailable.
     #[boxed]
     pub async fn read(&self, store: &str, read: Read) -> Result<Page, Error> {
-        self.query(store, &read, false, Duration::ZERO).await
+        loop {
+            match self.query(store, &read, false, Duration::ZERO).await {
+                // A streamed read must not end because one of its pages has had no turn.
+                Err(error) if error.code == Code::LINK_FULL => {}
+                result => return result,
+            }
+        }
     }
 
     /// Returns the next events of a subscription, and waits for them if there are none. While a

@@ -2,10 +2,12 @@
 //! which consumers are connected.
 
 mod kept;
+mod link;
 mod records;
 mod standing;
 
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -129,23 +131,34 @@ async fn receive(
     let _ticket = (receive.wait_ms > 0).then(|| reading.node.reads.wait_permit()).transpose()?;
     let queue = PartitionId(receive.queue);
     let waits = Duration::from_millis(receive.wait_ms.into());
-    let mut until = (reading.started + waits).min(reading.deadline);
+    let until = (reading.started + waits).min(reading.deadline);
     if let Some(deliveries) = receive.deliveries.clone() {
         if receive.wait_ms == 0 {
             return empty_response(reading, until).await;
         }
         let pending = admit(queues, reading, &receive, until).await?;
         let once = receive.delivers_once == Some(true);
-        return Box::pin(standing::serve(reading, queue, pending, deliveries, once, until)).await;
+        let served = standing::serve(queues, reading, queue, pending, deliveries, once, until);
+        return Box::pin(served).await;
     }
-    let limit = reading.node.options.queues.receive_bytes_max as u64;
+    poll(queues, reading, &receive, until).await
+}
+
+/// Serves a receive that ends with its first messages.
+async fn poll(
+    queues: &Arc<Queues>,
+    reading: &ReadContext<'_>,
+    receive: &Receive,
+    mut until: Instant,
+) -> Result<ReadOutput, Error> {
+    let queue = PartitionId(receive.queue);
     // The error of a postponed batch is returned only if no other message can be delivered, and
     // never to a connected consumer. Its end would count against its other messages' attempts, and
     // could delete the queue.
     let mut lost = None;
     loop {
         // Dropping `leased` returns its messages to the queue, so an early return loses none.
-        let leased = lease_attached(queues, reading, &receive, until).await?;
+        let mut leased = lease_attached(queues, reading, receive, until).await?;
         if leased.grants().is_empty() {
             lost.map_or(Ok(()), Err)?;
             if receive.fail_at_limit == Some(true) {
@@ -156,7 +169,11 @@ async fn receive(
             return empty_response(reading, until).await;
         }
         let delivered = leased.grants().iter().map(to_delivered).collect();
-        let loaded = load(reading, queue, delivered, Some(limit)).await;
+        // A retry must get all messages of the original response.
+        let flow = receive.flow.as_ref().filter(|_| !leased.is_retry());
+        let limit = link::response_bytes_max(reading, flow, &leased);
+        let loading = load(reading, queue, delivered, Some(limit));
+        let loaded = link::release_turns_if_slow(&mut leased, pin!(loading)).await;
         if !loaded.as_ref().is_ok_and(|it| it.messages.len() == leased.grants().len()) {
             reading.check_hosted([queue]).await?;
         }
@@ -171,6 +188,13 @@ async fn receive(
             if until - reading.started > reading.deadline.saturating_duration_since(until) {
                 return lost.map_or(Ok(Response::Received(Vec::new()).into()), Err);
             }
+            continue;
+        }
+        if let Some(flow) = flow
+            && !link::spend_turns(queues, queue, &mut leased, messages.len(), &payloads)
+            && !link::wait_for_turn(flow, &payloads, Instant::now()).await
+        {
+            Box::pin(leased.give_back(reading.deadline)).await?;
             continue;
         }
         if receive.consumer.as_deref().is_some_and(is_link) {
@@ -324,8 +348,10 @@ async fn admit(
         priority: receive.priority.unwrap_or(0),
         read_ahead: receive.read_ahead.unwrap_or(0),
         recipient: receive.recipient.clone(),
+        flow: receive.flow.clone(),
     };
-    queues.admit_receive(reading.replica, PartitionId(receive.queue), params, until)
+    let gives_up_at = link::gives_up_at(reading, receive, until);
+    queues.admit_receive(reading.replica, PartitionId(receive.queue), params, until, gives_up_at)
 }
 
 fn check_in_flight(

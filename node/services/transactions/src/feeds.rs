@@ -4,6 +4,7 @@
 //! * `request`: requests and results; `admin`: create, label, list and describe
 //! * `scheduler`: runs one copier for each feed and partition that this node leads
 //! * `copier`: commits the units of work; `source`: reads a partition; `pacing`: batches and delays
+//! * `window`: limits the bytes that the copiers have in flight
 //! * `message`: converts records to messages; `status`: the reasons why copiers are paused
 //! * `owners`: the feeds that are paused because their owners may not read
 //! * `skip`: moves a paused feed past a record that its queue refuses
@@ -22,6 +23,7 @@ mod skip;
 mod source;
 mod status;
 mod sweep;
+mod window;
 
 use std::sync::Arc;
 
@@ -39,6 +41,7 @@ pub use self::message::{Origin, SOURCE_TOPIC_HEADER, event_of, is_copied_from};
 pub use self::owners::{OwnerDenial, denied_feeds};
 pub use self::request::{CreateFeed, FeedInfo, FeedPartition, NewFeed, NewOwner};
 use self::status::Statuses;
+use self::window::CopyWindows;
 use crate::Transactions;
 
 /// Maximum number of copiers on a node that hold records in memory at the same time.
@@ -64,6 +67,7 @@ pub struct Feeds {
     queues: Arc<Queues>,
     transactions: Arc<Transactions>,
     active: Semaphore,
+    windows: CopyWindows,
     /// Limits the partitions of share groups that are created at the same time.
     creating: Semaphore,
     demands: share::Demands,
@@ -87,6 +91,7 @@ impl Feeds {
             queues: Arc::clone(queues),
             transactions: Arc::clone(transactions),
             active: Semaphore::new(ACTIVE_MAX),
+            windows: CopyWindows::default(),
             creating: Semaphore::new(share::CREATING_MAX),
             demands: share::Demands::default(),
             statuses: Statuses::default(),

@@ -135,6 +135,8 @@ impl Code {
     pub const REQUESTER_GONE: Self = Self(1042);
     /// The queue has reached its limit of leased messages.
     pub const IN_FLIGHT_LIMIT: Self = Self(1043);
+    /// Other readers fill the link between the leader and the client's node.
+    pub const LINK_FULL: Self = Self(1044);
     /// The shard's replica on this node has failed.
     pub const SHARD_FAILED: Self = Self(1050);
     /// The shard has halted, because applying one of its log entries panicked.

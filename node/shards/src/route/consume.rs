@@ -1,21 +1,37 @@
-//! Carries all [standing receives](crate::standing) that this node has at another one over a single
-//! stream. Only the latest credit of each waits to be sent, so a slow link builds up no backlog.
+//! Carries this node's reads of messages and records from another one over a single stream, whose
+//! other end is an [`Outbox`](crate::outbox::Outbox). Only the latest credit of each
+//! [standing receive](crate::standing) waits to be sent, so a slow link builds up no backlog.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll};
 
+use bytes::Bytes;
 use futures_util::task::AtomicWaker;
 use kontiki_proto::node::peer_client::PeerClient;
 use kontiki_proto::node::{ConsumeRequest, ConsumeResponse, Credit, ReadRequest, ReadResponse};
 use kontiki_raft::PeerChannel;
-use kontiki_storage::id::NodeId;
+use kontiki_storage::id::{NodeId, ShardId};
+use prost::Message as _;
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 use tonic::Status;
 
 use super::connections::Connection;
+use super::{Inner, Router};
+use crate::outbox::RECEIPT_ID;
 use crate::standing::DeliverySender;
-use crate::tasks::Supervisor;
+
+impl Router {
+    /// Returns the last time at which a response of a shard's leader arrived after it had waited
+    /// for the link. While that continues, a read that is late probably waits for the link too.
+    #[must_use]
+    pub fn last_delayed_response(&self, shard: ShardId) -> Option<Instant> {
+        let leader = self.leader(shard)?;
+        let streams = self.0.consume_streams.0.lock().expect("nothing panics under this lock");
+        streams.get(&leader).and_then(|stream| stream.lock().delayed_at)
+    }
+}
 
 /// The stream to each node.
 #[derive(Default)]
@@ -28,17 +44,23 @@ impl ConsumeStreams {
         node: NodeId,
         connection: &Arc<Connection>,
         client: PeerClient<PeerChannel>,
-        supervisor: &Supervisor,
+        Inner { raft, supervisor, .. }: &Inner,
     ) -> Arc<ConsumeStream> {
         let mut streams = self.0.lock().expect("nothing panics under this lock");
         if let Some(known) = streams.get(&node) {
             if known.connection.reaches(&connection.address) && known.lock().failure.is_none() {
                 return Arc::clone(known);
             }
-            known.close(Status::unavailable("the node has another address"));
+            // When a relay ends, its connection still works, and closing it would lose responses.
+            let is_lost = raft.since_link_lost(node).is_some_and(|it| it < known.created.elapsed());
+            known.lock().is_retired = true;
+            if is_lost || known.lock().reads.is_empty() {
+                known.close(Status::unavailable("the node has another address"));
+            }
         }
         let (state, sender) = Default::default();
-        let stream = Arc::new(ConsumeStream { connection: Arc::clone(connection), state, sender });
+        let (connection, created) = (Arc::clone(connection), Instant::now());
+        let stream = Arc::new(ConsumeStream { connection, created, state, sender });
         streams.insert(node, Arc::clone(&stream));
         supervisor.spawn("consume stream", Arc::clone(&stream).run(client));
         stream
@@ -47,6 +69,7 @@ impl ConsumeStreams {
 
 pub(super) struct ConsumeStream {
     connection: Arc<Connection>,
+    created: Instant,
     state: Mutex<State>,
     sender: AtomicWaker,
 }
@@ -54,19 +77,43 @@ pub(super) struct ConsumeStream {
 #[derive(Default)]
 struct State {
     last_id: u64,
-    receives: BTreeMap<u64, (DeliverySender, oneshot::Sender<ReadResponse>)>,
+    reads: BTreeMap<u64, PendingRead>,
     unsent: BTreeMap<u64, ConsumeRequest>,
+    delayed_at: Option<Instant>,
+    /// Whether another stream takes the new reads, so that this one ends with its last.
+    is_retired: bool,
     /// Set when the stream has ended.
     failure: Option<Status>,
 }
 
-/// Cancels a receive, and lets the leader forget one that has ended.
-struct CancelGuard<'a>(&'a ConsumeStream, u64);
+struct PendingRead {
+    deliveries: Option<DeliverySender>,
+    responder: oneshot::Sender<ReadResponse>,
+    /// The start of a response that arrives in fragments.
+    fragments: Vec<u8>,
+}
+
+/// Cancels a read.
+struct CancelGuard<'a> {
+    stream: &'a ConsumeStream,
+    id: u64,
+    is_standing: bool,
+}
 
 impl Drop for CancelGuard<'_> {
     fn drop(&mut self) {
-        self.0.lock().receives.remove(&self.1);
-        self.0.send(self.1, None);
+        let mut state = self.stream.lock();
+        let is_pending = state.reads.remove(&self.id).is_some();
+        let is_unused = state.is_retired && state.reads.is_empty();
+        drop(state);
+        if is_unused {
+            return self.stream.close(Status::unavailable("the node has another address"));
+        }
+        // This node may have dropped a delivery, and a leader of 0.3.0 keeps a receive that has
+        // ended until it is canceled.
+        if is_pending || self.is_standing {
+            self.stream.send(self.id, None);
+        }
     }
 }
 
@@ -75,32 +122,37 @@ impl ConsumeStream {
         self.state.lock().expect("nothing panics under this lock")
     }
 
-    /// Runs a standing receive, and returns its result.
-    pub(super) async fn receive(
+    /// Runs a read, and returns its result. With `deliveries`, it is a standing receive.
+    pub(super) async fn read(
         &self,
         read: ReadRequest,
-        mut deliveries: DeliverySender,
+        mut deliveries: Option<DeliverySender>,
     ) -> Result<ReadResponse, Status> {
         let (responder, mut result) = oneshot::channel();
         let id = {
             let mut state = self.lock();
             state.failure.clone().map_or(Ok(()), Err)?;
             state.last_id += 1;
-            let (id, credit) = (state.last_id, Some(deliveries.credit()));
-            state.receives.insert(id, (deliveries.clone(), responder));
-            state.unsent.insert(id, ConsumeRequest { id, read: Some(read), credit });
+            let (id, credit) = (state.last_id, deliveries.as_mut().map(DeliverySender::credit));
+            let (deliveries, fragments) = (deliveries.clone(), Vec::new());
+            state.reads.insert(id, PendingRead { deliveries, responder, fragments });
+            state.unsent.insert(id, ConsumeRequest { id, read: Some(read), credit, receipts: 0 });
             id
         };
-        let _guard = CancelGuard(self, id);
+        let _guard = CancelGuard { stream: self, id, is_standing: deliveries.is_some() };
         self.sender.wake();
         loop {
+            let changed = async {
+                let deliveries = deliveries.as_mut()?;
+                deliveries.credit_changed().await.then(|| deliveries.credit())
+            };
             tokio::select! {
                 biased;
                 result = &mut result => {
                     let dropped = || Status::aborted("a delivery was dropped");
                     return result.map_err(|_| self.lock().failure.clone().unwrap_or_else(dropped));
                 }
-                true = deliveries.credit_changed() => self.send(id, Some(deliveries.credit())),
+                Some(credit) = changed => self.send(id, Some(credit)),
             }
         }
     }
@@ -108,9 +160,9 @@ impl ConsumeStream {
     fn send(&self, id: u64, credit: Option<Credit>) {
         let mut state = self.lock();
         let read = state.unsent.remove(&id).and_then(|unsent| unsent.read);
-        // The leader need not learn of a receive that is canceled before it was sent.
+        // The leader need not learn of a read that is canceled before it was sent.
         if credit.is_some() || read.is_none() {
-            state.unsent.insert(id, ConsumeRequest { id, read, credit });
+            state.unsent.insert(id, ConsumeRequest { id, read, credit, receipts: 0 });
         }
         drop(state);
         self.sender.wake();
@@ -119,7 +171,7 @@ impl ConsumeStream {
     fn close(&self, status: Status) {
         let mut state = self.lock();
         state.failure.get_or_insert(status);
-        state.receives.clear();
+        state.reads.clear();
         drop(state);
         self.sender.wake();
     }
@@ -130,7 +182,7 @@ impl ConsumeStream {
         let forwarding = async {
             let mut responses = client.consume(requests).await?.into_inner();
             while let Some(response) = responses.message().await? {
-                self.forward(response);
+                self.forward(response)?;
             }
             Ok(())
         };
@@ -147,13 +199,38 @@ impl ConsumeStream {
         state.unsent.pop_first().map_or(Poll::Pending, |(_, request)| Poll::Ready(Some(request)))
     }
 
-    fn forward(&self, ConsumeResponse { id, read, is_last }: ConsumeResponse) {
-        let (receives, read) = (&mut self.lock().receives, read.unwrap_or_default());
-        if is_last {
-            // The receive may just be being canceled.
-            drop(receives.remove(&id).map(|(_, responder)| responder.send(read)));
-        } else if receives.get(&id).is_some_and(|(deliveries, _)| !deliveries.forward(read)) {
-            receives.remove(&id);
+    fn forward(&self, response: ConsumeResponse) -> Result<(), Status> {
+        let ConsumeResponse { id, read, is_last, fragment, remaining_bytes, is_delayed } = response;
+        let mut state = self.lock();
+        if id == RECEIPT_ID {
+            // Its id puts it ahead of all other requests.
+            state.unsent.entry(RECEIPT_ID).or_default().receipts += 1;
+            drop(state);
+            self.sender.wake();
+            return Ok(());
         }
+        if is_delayed {
+            state.delayed_at = Some(Instant::now());
+        }
+        // The read may just be being canceled.
+        let Some(pending) = state.reads.get_mut(&id) else { return Ok(()) };
+        let read = match read {
+            Some(read) => read,
+            None => {
+                pending.fragments.reserve_exact(fragment.len() + remaining_bytes as usize);
+                pending.fragments.extend_from_slice(&fragment);
+                if remaining_bytes > 0 {
+                    return Ok(());
+                }
+                let whole = Bytes::from(std::mem::take(&mut pending.fragments));
+                ReadResponse::decode(whole).map_err(|error| Status::internal(error.to_string()))?
+            }
+        };
+        if is_last {
+            drop(state.reads.remove(&id).map(|pending| pending.responder.send(read)));
+        } else if !pending.deliveries.as_ref().is_some_and(|it| it.forward(read)) {
+            state.reads.remove(&id);
+        }
+        Ok(())
     }
 }

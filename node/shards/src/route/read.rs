@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use kontiki_proto::node::{ReadRequest, ReadResponse};
 use kontiki_raft::Shard;
+use kontiki_state::catalog::FeatureLevel;
 use kontiki_storage::id::{NodeId, ShardId};
 use tokio::time::Instant;
 use tonic::Status;
@@ -148,6 +149,8 @@ impl Router {
         let address = self.peer_address(node);
         let address = address.ok_or_else(|| Error::unreachable(node, "its address is unknown"))?;
         let stream = self.0.connections.reserve(node, &address, Traffic::of(request))?;
+        let has_window = self.0.catalog.feature_level() >= FeatureLevel::READ_WINDOWS;
+        let is_streamed = request.deliveries().is_some() || has_window && request.reads_records();
         let (deliveries, request) = (request.deliveries().cloned(), request.encode());
         let left = options.deadline.saturating_duration_since(Instant::now());
         let left = left.max(Duration::from_millis(1));
@@ -155,14 +158,13 @@ impl Router {
         let read = ReadRequest { shard: shard.0, request, timeout_ms };
         let mut client = self.dedicated_client(node, &stream.connection);
         let call = async {
-            let Some(deliveries) = deliveries else {
+            if !is_streamed {
                 let mut message = tonic::Request::new(read);
                 message.set_timeout(left);
                 return client.read(message).await;
-            };
-            let (streams, supervisor) = (&self.0.consume_streams, &self.0.supervisor);
-            let shared = streams.get(node, &stream.connection, client, supervisor);
-            shared.receive(read, deliveries).await.map(tonic::Response::new)
+            }
+            let shared = self.0.consume_streams.get(node, &stream.connection, client, &self.0);
+            shared.read(read, deliveries).await.map(tonic::Response::new)
         };
         let moved = async {
             let leader = self.redirection(shard, node).await;

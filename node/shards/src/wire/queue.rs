@@ -3,6 +3,7 @@
 use kontiki_state::queue::Action;
 use minicbor::{Decode, Encode};
 
+use crate::outbox::Flow;
 use crate::standing::DeliverySender;
 
 /// A request to lease messages of a queue. The number 16 is reserved.
@@ -66,6 +67,9 @@ pub struct Receive {
     /// Makes this a [standing receive](crate::standing), whose messages go there.
     #[cbor(skip)]
     pub deliveries: Option<DeliverySender>,
+    /// Set by the leader, if the messages cross the link to another node.
+    #[cbor(skip)]
+    pub flow: Option<Flow>,
 }
 
 /// A report on a queue's consumer; see [`Request::Consumer`](super::Request::Consumer).

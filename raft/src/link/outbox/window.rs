@@ -15,6 +15,8 @@ const QUEUE_TARGET: Duration = Duration::from_millis(25);
 const BYTES_MIN: usize = 32 << 10;
 const BYTES_INITIAL: usize = 256 << 10;
 const BYTES_MAX: usize = 64 << 20;
+/// A larger message is split even on a fast link, because its encoding occupies a thread.
+const UNSPLIT_BYTES_MAX: usize = 4 << 20;
 /// A probe leaves a busy connection idle for a round trip, so probes are at least this many apart.
 const PROBE_ROUND_TRIPS: u32 = 20;
 
@@ -27,7 +29,8 @@ struct Receipt {
     in_transit: usize,
 }
 
-pub(super) struct Window {
+/// The limit on the bytes in transit on one connection.
+pub struct SendWindow {
     limit: usize,
     in_transit: usize,
     /// The part of `in_transit` for which no receipt is requested yet.
@@ -45,8 +48,8 @@ pub(super) struct Window {
     silent_ticks: usize,
 }
 
-impl Window {
-    pub(super) fn new() -> Self {
+impl Default for SendWindow {
+    fn default() -> Self {
         Self {
             limit: BYTES_INITIAL,
             in_transit: 0,
@@ -60,24 +63,47 @@ impl Window {
             silent_ticks: 0,
         }
     }
+}
 
-    pub(super) fn limit(&self) -> usize {
+impl SendWindow {
+    /// Returns the bytes that may be in transit.
+    #[must_use]
+    pub fn limit(&self) -> usize {
         self.limit
     }
 
+    /// Returns the size above which a message is sent in fragments, of a quarter of that size.
+    #[must_use]
+    pub fn unsplit_bytes_max(&self) -> usize {
+        self.limit.min(UNSPLIT_BYTES_MAX)
+    }
+
+    /// Estimates the bytes that the connection delivers in `time`.
+    #[must_use]
+    pub fn bytes_in(&self, time: Duration) -> usize {
+        (self.limit as f64 * time.div_duration_f64(self.target())) as usize
+    }
+
+    /// Returns the time in which a full window should arrive.
+    fn target(&self) -> Duration {
+        self.round_trip + QUEUE_TARGET.max(self.round_trip_min.unwrap_or_default())
+    }
+
     /// Whether more bytes may be sent. A busy connection first drains for a probe that is due.
-    pub(super) fn is_open(&self) -> bool {
+    #[must_use]
+    pub fn is_open(&self) -> bool {
         self.in_transit < self.limit && !(self.is_probe_due && self.was_full)
     }
 
-    pub(super) fn on_sent(&mut self, bytes: usize) {
+    /// Records bytes that were sent.
+    pub fn on_sent(&mut self, bytes: usize) {
         self.in_transit += bytes;
         self.unrequested += bytes;
         self.was_full |= self.in_transit >= self.limit;
     }
 
     /// Returns whether the caller must request a receipt now.
-    pub(super) fn request_receipt(&mut self) -> bool {
+    pub fn request_receipt(&mut self) -> bool {
         let in_transit = if self.unrequested >= self.limit / 4 {
             self.in_transit
         } else if self.is_probe_due && self.receipts.is_empty() {
@@ -91,7 +117,8 @@ impl Window {
         true
     }
 
-    pub(super) fn on_receipt(&mut self) {
+    /// Records the peer's receipt. Receipts arrive in the order of their requests.
+    pub fn on_receipt(&mut self) {
         let Some(receipt) = self.receipts.pop_front() else { return };
         let elapsed = receipt.requested_at.elapsed().max(Duration::from_micros(1));
         let shortest = self.round_trip_min.map_or(elapsed, |known| known.min(elapsed));
@@ -102,7 +129,7 @@ impl Window {
             return;
         }
         self.round_trip = self.round_trip.min(elapsed);
-        let target = self.round_trip + QUEUE_TARGET.max(shortest);
+        let target = self.target();
         // On a long round trip without a queue, the target alone would let the window grow slowly.
         let headroom = QUEUE_TARGET.div_duration_f64(elapsed.saturating_sub(self.round_trip));
         let ratio = target.div_duration_f64(elapsed).max(headroom).min(2.0);
@@ -114,7 +141,7 @@ impl Window {
 
     /// Schedules a probe. Returns for how many ticks nothing has arrived, after allowing one for
     /// each MiB that the next receipt confirms.
-    pub(super) fn tick(&mut self) -> usize {
+    pub fn tick(&mut self) -> usize {
         let interval = self.round_trip_min.unwrap_or_default() * PROBE_ROUND_TRIPS;
         self.is_probe_due |= self.receipts.is_empty() || self.probed_at.elapsed() >= interval;
         let Some(next) = self.receipts.front() else { return 0 };

@@ -126,8 +126,9 @@ impl<'a> PageBuilder<'a> {
         filter: &'a CompiledFilter,
         read: &Read,
         numbers: Range<u64>,
+        bytes_max: Option<u32>,
     ) -> Self {
-        let now = Instant::now();
+        let (now, bytes_max) = (Instant::now(), bytes_max.unwrap_or(u32::MAX));
         Self {
             reading,
             snapshot,
@@ -135,7 +136,7 @@ impl<'a> PageBuilder<'a> {
             order: if read.is_backward { Order::Reverse } else { Order::Forward },
             remaining: numbers,
             limit: if read.limit == 0 { LIMIT_DEFAULT } else { read.limit as usize },
-            bytes_max: reading.node.memory.read_size(BYTES_MAX) as usize,
+            bytes_max: reading.node.memory.read_size(BYTES_MAX).min(bytes_max) as usize,
             records: BatchBuilder::new(STORED_LIMITS),
             positions: Vec::new(),
             is_full: false,

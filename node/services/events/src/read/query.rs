@@ -30,7 +30,13 @@ peer_requests! {
     into Request, from Response::Events(bytes) => decode::<Summary>(&bytes)?;
 
     pub(super) ReadEvents(query: Query, wait_ms: u32) -> Summary =
-        Request::ReadEvents { request: encode(&query), wait_ms }, summary => summary;
+        Request::ReadEvents {
+            request: encode(&query),
+            wait_ms,
+            partition: Some(query.partition),
+            bytes_max: None,
+        },
+        summary => summary;
 }
 
 /// A [`Page`] without its records.

@@ -30,6 +30,7 @@ impl Events {
         reading: &ReadContext<'_>,
         request: &[u8],
         wait_ms: u32,
+        bytes_max: Option<u32>,
     ) -> Result<ReadOutput, Error> {
         let mut query: Query = decode(request)?;
         query.read.filter.include_system |= matches!(query.read.source, Source::Stream(_));
@@ -43,7 +44,7 @@ impl Events {
         filter.include_lost = read.complete_from == Some(0);
         let mut bounds = reading.check_corruption(snapshot.bounds(read, now_ms)).await?;
         let completion = Completion::find(reading, &snapshot, &filter, read, &mut bounds).await?;
-        let mut page = PageBuilder::new(reading, &snapshot, &filter, read, bounds);
+        let mut page = PageBuilder::new(reading, &snapshot, &filter, read, bounds, bytes_max);
         let scanned = match &read.source {
             Source::All => scan::store(&mut page).await,
             Source::Stream(stream) => scan::stream(&mut page, stream).await,

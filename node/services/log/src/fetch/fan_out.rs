@@ -5,7 +5,7 @@
 //! are then long-polled for the records after those. A fetch that meets a moving partition waits
 //! for it, and starts again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use kontiki_shards::options::bounds;
 use kontiki_shards::wire::{Fetch, FetchPart};
 use kontiki_shards::{Error, Routing};
 use kontiki_storage::id::ShardId;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use super::{ByteBudget, FetchedRecords, Isolation, Request, base_offset, wire_isolation};
 use crate::Log;
@@ -95,6 +95,20 @@ async fn attempt(
 }
 
 type ShardResponse = (usize, Result<Vec<Result<PartitionBatches, Error>>, Error>);
+
+/// The fetches of the shards that have not responded.
+#[derive(Default)]
+struct InFlight {
+    responses: FuturesUnordered<BoxFuture<'static, ShardResponse>>,
+    pending: BTreeSet<usize>,
+}
+
+impl InFlight {
+    fn push(&mut self, at: usize, response: BoxFuture<'static, ShardResponse>) {
+        self.pending.insert(at);
+        self.responses.push(response);
+    }
+}
 
 struct FanOut<'a> {
     log: &'a Arc<Log>,
@@ -232,18 +246,14 @@ impl<'a> FanOut<'a> {
 
     /// Reads all shards once, without waiting for new records.
     async fn read_all(&mut self) {
-        let mut in_flight: FuturesUnordered<_> =
-            (0..self.shard_fetches.len()).map(|at| self.fetch_shard(at, 0, false)).collect();
+        let mut in_flight = InFlight::default();
+        for at in 0..self.shard_fetches.len() {
+            in_flight.push(at, self.fetch_shard(at, 0, false));
+        }
         let mut deadline = self.started + self.timeout();
-        loop {
-            tokio::select! {
-                response = in_flight.next() => {
-                    let Some((at, response)) = response else { return };
-                    self.record_response(at, response);
-                    deadline = deadline.min(self.until.max(Instant::now() + STRAGGLER_TIMEOUT));
-                }
-                () = tokio::time::sleep_until(deadline) => return,
-            }
+        while let Some((at, response)) = self.next_response(&mut in_flight, deadline).await {
+            self.record_response(at, response);
+            deadline = deadline.min(self.until.max(Instant::now() + STRAGGLER_TIMEOUT));
         }
     }
 
@@ -252,40 +262,60 @@ impl<'a> FanOut<'a> {
         if !self.should_wait() {
             return;
         }
-        let mut in_flight: FuturesUnordered<_> =
-            (0..self.shard_fetches.len()).map(|at| self.fetch_shard(at, 1, true)).collect();
-        while self.should_wait() {
-            tokio::select! {
-                response = in_flight.next() => {
-                    let Some((at, response)) = response else { return };
-                    let failed = response.is_err();
-                    let progress = self.record_response(at, response);
-                    if failed || progress == Progress::Complete {
-                        return;
-                    }
-                    // Poll the shard again only if it returned new records. A shard ends a long
-                    // poll early without records only when it is shutting down.
-                    let buffered = self.buffered_bytes(at);
-                    let full = buffered >= u64::from(self.shard_fetches[at].max_bytes);
-                    if progress == Progress::Advanced && !full && self.should_wait() {
-                        in_flight.push(self.fetch_shard(at, 1, true));
-                    }
-                }
-                () = tokio::time::sleep_until(self.until) => return,
+        let mut in_flight = InFlight::default();
+        for at in 0..self.shard_fetches.len() {
+            in_flight.push(at, self.fetch_shard(at, 1, true));
+        }
+        while self.needs_more()
+            && let Some((at, response)) = self.next_response(&mut in_flight, self.until).await
+        {
+            let failed = response.is_err();
+            let progress = self.record_response(at, response);
+            if failed || progress == Progress::Complete {
+                return;
+            }
+            // Poll the shard again only if it returned new records. A shard ends a long poll early
+            // without records only when it is shutting down.
+            let full = self.buffered_bytes(at) >= u64::from(self.shard_fetches[at].max_bytes);
+            if progress == Progress::Advanced && !full && self.should_wait() {
+                in_flight.push(at, self.fetch_shard(at, 1, true));
             }
         }
     }
 
-    /// Whether to keep waiting: `min_bytes` is not reached, time remains, and no partition has an
-    /// error or skipped offsets to report.
+    /// Returns the next response, or `None` at `deadline`. That is extended while the link from a
+    /// pending shard's leader is full, because every fetch would otherwise cancel that shard.
+    async fn next_response(
+        &self,
+        in_flight: &mut InFlight,
+        mut deadline: Instant,
+    ) -> Option<ShardResponse> {
+        loop {
+            if let Ok(response) = timeout_at(deadline, in_flight.responses.next()).await {
+                let response = response?;
+                in_flight.pending.remove(&response.0);
+                return Some(response);
+            }
+            let router = &self.log.node.router;
+            let delayed = |at: &usize| router.last_delayed_response(self.shard_fetches[*at].shard);
+            deadline = in_flight.pending.iter().filter_map(delayed).max()? + STRAGGLER_TIMEOUT;
+            if deadline <= Instant::now() {
+                return None;
+            }
+        }
+    }
+
     fn should_wait(&self) -> bool {
+        Instant::now() < self.until && self.needs_more()
+    }
+
+    /// Whether `min_bytes` is not reached, and no partition has an error or skipped offsets to
+    /// report.
+    fn needs_more(&self) -> bool {
         let good =
             |outcome: &Option<Result<PartitionBatches, Error>>| matches!(outcome, Some(Ok(_)));
         let all: u64 = (0..self.shard_fetches.len()).map(|at| self.buffered_bytes(at)).sum();
-        self.outcomes.iter().all(good)
-            && all < u64::from(self.min_bytes)
-            && Instant::now() < self.until
-            && !self.has_skipped()
+        self.outcomes.iter().all(good) && all < u64::from(self.min_bytes) && !self.has_skipped()
     }
 
     /// Whether a filtered partition has advanced without returning a batch. Its leader would answer

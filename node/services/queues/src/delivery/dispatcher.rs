@@ -12,6 +12,7 @@ use std::future::poll_fn;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use kontiki_raft::{Applied, ProposeError, Sequence, Shard, Timing};
+use kontiki_shards::outbox::Flow;
 use kontiki_shards::standing::Credit;
 use kontiki_shards::{Error, Node};
 use kontiki_state::partition::read as partitions;
@@ -64,7 +65,7 @@ pub(crate) struct Dispatcher {
     consumers: Arc<ConsumerTracker>,
     state: Mutex<State>,
     /// Wakes the task.
-    wake: Notify,
+    wake: Arc<Notify>,
 }
 
 #[derive(Default)]
@@ -134,13 +135,15 @@ fn decode(applied: &Applied) -> Result<Vec<Vec<Grant>>, Error> {
 }
 
 impl Queues {
-    /// Adds a receive to a queue that this node leads. It times out at `until`.
+    /// Adds a receive to a queue that this node leads. It times out at `until`, and then waits for
+    /// a turn on the link to its node until it `gives_up_at` a time.
     pub(crate) fn admit_receive(
         self: &Arc<Self>,
         replica: &Shard,
         queue: PartitionId,
         params: ReceiveParams,
         until: Instant,
+        gives_up_at: Option<Instant>,
     ) -> Result<PendingReceive, Error> {
         loop {
             let dispatcher = self.dispatcher(replica, queue)?;
@@ -160,7 +163,15 @@ impl Queues {
                 dispatcher.wake.notify_one();
                 let (node, until) =
                     (Arc::clone(&self.node), (!params.wanted.polls).then_some(until));
-                return Ok(PendingReceive { node, dispatcher, id, params, until, refills: 0 });
+                return Ok(PendingReceive {
+                    node,
+                    dispatcher,
+                    id,
+                    params,
+                    until,
+                    gives_up_at,
+                    refills: 0,
+                });
             }
             drop(state);
             dispatcher.unregister(&params);
@@ -191,7 +202,9 @@ impl Queues {
         if let Some(known) = all.get(&queue).filter(|it| is_here(it)) {
             return Ok(Arc::clone(known));
         }
-        let (replica, state, wake) = (replica.clone(), Mutex::default(), Notify::new());
+        let state = State::default();
+        let (replica, wake) = (replica.clone(), Arc::clone(&state.scheduler.wake));
+        let state = Mutex::new(state);
         let dispatcher = Arc::new(Dispatcher { replica, queue, term, consumers, state, wake });
         all.insert(queue, Arc::clone(&dispatcher));
         drop(all);
@@ -208,6 +221,7 @@ pub(crate) struct PendingReceive {
     params: ReceiveParams,
     /// `None` once it has timed out.
     until: Option<Instant>,
+    gives_up_at: Option<Instant>,
     refills: u64,
 }
 
@@ -215,8 +229,12 @@ impl PendingReceive {
     /// Waits for the next leases. `None`: the receive has ended. Cancel safe.
     pub(crate) async fn next(&mut self) -> Result<Option<LeaseGuard>, Error> {
         let (dispatcher, id) = (&self.dispatcher, self.id);
-        let mut leases = poll_fn(|it| dispatcher.lock().scheduler.poll_leases(id, it.waker()));
-        let early = match self.until {
+        let mut leases = poll_fn(|context| {
+            let scheduler = &mut dispatcher.lock().scheduler;
+            let leases = scheduler.poll_leases(id, context.waker());
+            leases.map(|grants| (grants, scheduler.take_link_turns(id)))
+        });
+        let mut early = match self.until {
             Some(until) if Instant::now() < until => timeout_at(until, &mut leases).await.ok(),
             Some(_) | None => None,
         };
@@ -224,16 +242,37 @@ impl PendingReceive {
             dispatcher.lock().scheduler.expire(id);
             dispatcher.wake.notify_one();
         }
-        let grants = match early {
-            Some(result) => result?,
-            None => leases.await?,
+        if let Some(at) = self.gives_up_at.filter(|_| early.is_none()) {
+            early = timeout_at(at, &mut leases).await.ok();
+            if early.is_none() {
+                self.gives_up_at = None;
+                dispatcher.lock().scheduler.give_up(id);
+                dispatcher.wake.notify_one();
+            }
+        }
+        let (grants, turns) = match early {
+            Some(result) => result,
+            None => leases.await,
         };
-        Ok(grants.map(|grants| self.guard(grants)))
+        let Some(mut guard) = grants?.map(|grants| self.guard(grants)) else { return Ok(None) };
+        guard.turns = turns;
+        Ok(Some(guard))
+    }
+
+    /// Returns the queue's share of the link to the consumer's node, if that is another one.
+    pub(crate) fn flow(&self) -> Option<&Flow> {
+        self.params.flow.as_ref()
+    }
+
+    /// Gives up the turns of its further leases, until the next [`grant`](Self::grant).
+    pub(crate) fn stall(&self) {
+        self.dispatcher.lock().scheduler.set_stalled(self.id, true);
     }
 
     /// Passes on the credit of a standing receive, of whose leases `sent` have left this node.
-    pub(crate) fn grant(&mut self, credit: Credit, sent: u64) {
+    pub(crate) fn grant(&mut self, credit: Credit, sent: u64, is_stalled: bool) {
         let scheduler = &mut self.dispatcher.lock().scheduler;
+        scheduler.set_stalled(self.id, is_stalled);
         scheduler.grant(self.id, credit.limit, sent, credit.read_ahead);
         if std::mem::replace(&mut self.refills, credit.refills) != credit.refills {
             scheduler.refill(self.id);

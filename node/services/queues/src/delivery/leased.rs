@@ -6,6 +6,7 @@ use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
+use kontiki_shards::outbox::Reservation;
 use kontiki_shards::wire::DeliveredMessage;
 use kontiki_shards::{Error, Node};
 use kontiki_state::queue::{Action, Command, Grant, Settlement};
@@ -26,6 +27,8 @@ pub(crate) struct LeaseGuard {
     queue: PartitionId,
     grants: Vec<Grant>,
     is_retry: bool,
+    /// The turns on the link to the consumer's node for which the messages were leased.
+    pub(crate) turns: Vec<Reservation>,
 }
 
 impl LeaseGuard {
@@ -35,13 +38,17 @@ impl LeaseGuard {
         queue: PartitionId,
         grants: Vec<Grant>,
     ) -> Self {
-        Self { node: Arc::clone(node), shard, queue, grants, is_retry: false }
+        Self { node: Arc::clone(node), shard, queue, grants, is_retry: false, turns: Vec::new() }
     }
 
     /// Marks the guard as that of a retry, which may return the leases that it has reacquired.
     pub(crate) fn of_retry(mut self) -> Self {
         self.is_retry = true;
         self
+    }
+
+    pub(crate) fn is_retry(&self) -> bool {
+        self.is_retry
     }
 
     pub(crate) fn grants(&self) -> &[Grant] {
@@ -66,6 +73,7 @@ impl LeaseGuard {
         delay_ms: i64,
         deadline: Instant,
     ) -> Result<(), Error> {
+        self.turns.clear();
         let is_postponed = |grant: &Grant| offsets.contains(&grant.offset.0);
         let leases =
             self.grants.iter().filter(|it| is_postponed(it)).map(|it| (it.offset.0, it.lease));
@@ -73,6 +81,11 @@ impl LeaseGuard {
         let command = Command::Postpone { queue, leases, delay_ms };
         self.node.call_queue(self.shard, command, Vec::new(), deadline).await?;
         self.grants.retain(|grant| !is_postponed(grant));
+        self.give_back(deadline).await
+    }
+
+    /// Makes the messages available again, and waits for that.
+    pub(crate) async fn give_back(mut self, deadline: Instant) -> Result<(), Error> {
         if !self.grants.is_empty() {
             let command = self.settle_all(Action::Return);
             self.node.call_queue(self.shard, command, Vec::new(), deadline).await?;

@@ -178,6 +178,7 @@ impl Queues {
             is_renewed: receive.is_renewed.then_some(true),
             delivers_once: delivers_once.then_some(true),
             deliveries: None,
+            flow: None,
             polling_node: (wait_ms > 0 && receive.attachment.is_none()).then_some(self.node.id.0),
         };
         // Look up what is needed to build message ids now: the queue may be deleted while the

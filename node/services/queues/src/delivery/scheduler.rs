@@ -12,6 +12,7 @@
 
 mod command;
 mod deal;
+mod links;
 mod receiver;
 #[cfg(test)]
 mod tests;
@@ -22,11 +23,14 @@ use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use kontiki_shards::Error;
+use kontiki_shards::outbox::{Reservation, full_link_error};
 use kontiki_state::queue::Grant;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use self::command::InFlightCommand;
 pub(crate) use self::command::{LeaseCommand, LeaseOutcome};
+use self::links::Links;
 pub(crate) use self::receiver::{Identity, ReceiveKind, ReceiveParams};
 use self::receiver::{Phase, Rank, Receiver, TURN_GRACE};
 use crate::consumers::DeliveryPlan;
@@ -52,6 +56,8 @@ pub(crate) struct Observation {
     pub(crate) tracks_demand: bool,
     /// The most messages that may wait to be sent to one receive.
     pub(crate) unsent_max: u32,
+    /// The average size of its messages.
+    pub(crate) message_bytes: u64,
     /// If reading ahead is allowed: the available messages that it must leave, and the most that it
     /// may lease.
     pub(crate) read_ahead: Option<(u64, u64)>,
@@ -96,6 +102,9 @@ pub(crate) struct Scheduler {
     held_priority: Option<(i32, Instant)>,
     active_at: Option<Instant>,
     recheck_at: Option<Instant>,
+    links: Links,
+    /// Notified when a turn on a link comes.
+    pub(crate) wake: Arc<Notify>,
 }
 
 impl Scheduler {
@@ -128,6 +137,37 @@ impl Scheduler {
             }
             (receiver.limit, receiver.sent, receiver.params.read_ahead) = (limit, sent, read_ahead);
         });
+    }
+
+    /// Records whether the caller of a standing receive is unable to send.
+    pub(crate) fn set_stalled(&mut self, id: u64, is_stalled: bool) {
+        if let Some(receiver) = self.receivers.get_mut(&id) {
+            receiver.is_stalled = is_stalled;
+            receiver.link_turns.retain(|_| !is_stalled);
+        }
+    }
+
+    /// Ends a poll's wait for a turn on the link to its node.
+    pub(crate) fn give_up(&mut self, id: u64) {
+        // Without a wait time, an empty response would mean that the queue is empty.
+        let is_refused =
+            |it: &Receiver| it.params.wanted.polls && it.requested == 0 && self.links.blocks(it);
+        if self.receivers.get(&id).is_some_and(is_refused) {
+            self.fail(id, full_link_error());
+        } else {
+            self.update(id, |receiver| receiver.has_given_up = true);
+        }
+    }
+
+    /// Takes the turns for the leases that [`poll_leases`](Self::poll_leases) has just returned.
+    pub(crate) fn take_link_turns(&mut self, id: u64) -> Vec<Reservation> {
+        let receiver = self.receivers.get_mut(&id);
+        receiver.map(|it| std::mem::take(&mut it.link_turns)).unwrap_or_default()
+    }
+
+    /// Records the average size of the messages that were just sent to another node.
+    pub(crate) fn record_size(&mut self, bytes: u64) {
+        self.links.recent_bytes = bytes;
     }
 
     /// Asks for one delivery that only reads ahead, which may be empty.
@@ -207,6 +247,8 @@ impl Scheduler {
     /// time out meanwhile fail instead of waiting for that.
     pub(crate) fn pause(&mut self, error: Option<&Error>) {
         (self.observed, self.exhausted_version) = (None, None);
+        self.links.clear();
+        self.in_flight.iter_mut().for_each(InFlightCommand::release_turns);
         let Some(error) = error else { return };
         let idle = self.due.iter().map(|id| &self.receivers[id]).filter(|it| it.requested == 0);
         for (id, is_expired) in Vec::from_iter(idle.map(|it| (it.id, it.is_expired))) {
@@ -281,7 +323,9 @@ impl Scheduler {
     /// Returns when to call [`next_command`](Self::next_command) again, even without an event.
     pub(crate) fn recheck_at(&self, now: Instant) -> Option<Instant> {
         let is_in_use = self.absent.is_empty() && !self.receivers.is_empty();
-        self.recheck_at.or((!is_in_use).then(|| now + ABSENCE_MAX / 4))
+        let recheck_at = self.recheck_at.or((!is_in_use).then(|| now + ABSENCE_MAX / 4));
+        let turns_end_at = self.in_flight.iter().find_map(InFlightCommand::turns_end_at);
+        recheck_at.into_iter().chain(turns_end_at).min()
     }
 
     /// Whether nothing would be lost by dropping the scheduler.

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_shards::leader_read::ReadContext;
-use kontiki_shards::outbox::{Flow, Reservation, is_covered, payload_bytes};
+use kontiki_shards::outbox::{Flow, Reservation, is_covered, payload_bytes, turn_deadline};
+use kontiki_shards::wire::Receive;
 use kontiki_storage::id::PartitionId;
 use tokio::time::{Instant, timeout};
 
@@ -17,6 +18,20 @@ use crate::state::Queues;
 const LEASED_WAIT_MAX: Duration = Duration::from_secs(1);
 /// How long messages keep their turns while they are read from the disk.
 const LOADING_HOLD_MAX: Duration = Duration::from_millis(250);
+/// How long even a long poll with a shorter wait time waits for its turn.
+const POLL_TURN_WAIT_MIN: Duration = Duration::from_secs(2);
+
+/// Returns when a receive from another node, which waits for messages `until` a time, stops waiting
+/// for its turn.
+pub(super) fn gives_up_at(
+    reading: &ReadContext<'_>,
+    receive: &Receive,
+    until: Instant,
+) -> Option<Instant> {
+    let latest = turn_deadline(until, reading.deadline);
+    let of_long_poll = until.max(reading.started + POLL_TURN_WAIT_MIN).min(latest);
+    receive.flow.as_ref().map(|_| if receive.wait_ms == 0 { latest } else { of_long_poll })
+}
 
 fn reserved_bytes(leases: &LeaseGuard) -> u64 {
     leases.turns.iter().map(Reservation::bytes).sum()

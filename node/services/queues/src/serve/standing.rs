@@ -1,5 +1,6 @@
 //! Serves a [standing receive](kontiki_shards::standing) on its queue's leader.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use kontiki_shards::leader_read::{ReadContext, ReadOutput};
@@ -9,10 +10,12 @@ use kontiki_shards::{Code, Error, Kind};
 use kontiki_storage::id::PartitionId;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
+use super::link;
 use super::records::{MessageRecords, load, postponement_ms, to_delivered};
 use crate::consumers::detached_error;
 use crate::delivery::dispatcher::PendingReceive;
 use crate::delivery::leased::LeaseGuard;
+use crate::state::Queues;
 
 struct StandingReceive<'a> {
     reading: &'a ReadContext<'a>,
@@ -20,6 +23,9 @@ struct StandingReceive<'a> {
     deliveries: DeliverySender,
     /// Leases that are not sent yet, in their order.
     unsent: LeaseGuard,
+    /// When those leases were ready, and their consumer had room.
+    ready_at: Instant,
+    queues: &'a Queues,
     receive: PendingReceive,
     sent: u64,
     /// Leases whose messages were deleted before they were read. They use no credit.
@@ -29,6 +35,7 @@ struct StandingReceive<'a> {
 
 /// Delivers messages until the receive ends, or only `once`.
 pub(super) async fn serve(
+    queues: &Queues,
     reading: &ReadContext<'_>,
     queue: PartitionId,
     receive: PendingReceive,
@@ -42,6 +49,8 @@ pub(super) async fn serve(
         queue,
         deliveries,
         unsent,
+        ready_at: reading.started,
+        queues,
         receive,
         sent,
         skipped,
@@ -72,9 +81,11 @@ impl StandingReceive<'_> {
         while !(once && self.has_delivered) {
             let credit = self.deliveries.credit();
             let limit = credit.limit.saturating_add(self.skipped);
-            self.receive.grant(Credit { limit, ..credit }, self.sent + self.skipped);
             let (has_unsent, has_room) =
                 (!self.unsent.grants().is_empty(), self.deliveries.has_room());
+            self.receive.grant(Credit { limit, ..credit }, self.sent + self.skipped, !has_room);
+            // A consumer that stops reading must not delay others.
+            self.unsent.turns.retain(|_| has_room);
             if has_unsent && has_room {
                 self.deliver().await?;
                 continue;
@@ -83,7 +94,7 @@ impl StandingReceive<'_> {
                 biased;
                 leases = self.receive.next(), if !has_unsent => {
                     let Some(leases) = leases? else { return Ok(()) };
-                    self.unsent = leases;
+                    (self.unsent, self.ready_at) = (leases, Instant::now());
                     if self.unsent.grants().is_empty() {
                         self.deliver().await?;
                     }
@@ -91,6 +102,7 @@ impl StandingReceive<'_> {
                 () = sleep_until(until), if has_unsent => return Err(detached_error()),
                 is_open = self.deliveries.credit_changed() => {
                     is_open.then_some(()).ok_or_else(detached_error)?;
+                    self.ready_at = Instant::now();
                 }
             }
         }
@@ -100,6 +112,15 @@ impl StandingReceive<'_> {
     /// Sends the first unsent messages, as many as fit in a response; none for an empty refill.
     async fn deliver(&mut self) -> Result<(), Error> {
         let (count, MessageRecords { messages, payloads, .. }) = self.load_first().await?;
+        if let Some(flow) = self.receive.flow()
+            && !link::spend_turns(self.queues, self.queue, &mut self.unsent, count, &payloads)
+        {
+            // The turns of its later leases could otherwise fill the backlog.
+            self.receive.stall();
+            // After this error, the consumer's node returns the leases that it has not seen.
+            let has_turn = link::wait_for_turn(flow, &payloads, self.ready_at).await;
+            has_turn.then_some(()).ok_or_else(detached_error)?;
+        }
         let (sent, response) = (messages.len(), Response::Received(messages).encode());
         if !self.deliveries.send(response, payloads).await {
             return Err(detached_error());
@@ -114,12 +135,13 @@ impl StandingReceive<'_> {
     /// consumer's node reports only the last lease that it has seen, so none may be left out.
     async fn load_first(&mut self) -> Result<(usize, MessageRecords), Error> {
         let (reading, queue) = (self.reading, self.queue);
-        let limit = reading.node.options.queues.receive_bytes_max as u64;
-        let mut grants = self.unsent.grants();
+        let limit = link::response_bytes_max(reading, self.receive.flow(), &self.unsent);
+        let mut wanted = self.unsent.grants().len();
         loop {
-            let loaded =
-                load(reading, queue, grants.iter().map(to_delivered).collect(), Some(limit));
-            let loaded = loaded.await;
+            let delivered = self.unsent.grants()[..wanted].iter().map(to_delivered).collect();
+            let loading = load(reading, queue, delivered, Some(limit));
+            let loaded = link::release_turns_if_slow(&mut self.unsent, pin!(loading)).await;
+            let grants = &self.unsent.grants()[..wanted];
             if !loaded.as_ref().is_ok_and(|it| it.messages.len() == grants.len()) {
                 reading.check_hosted([queue]).await?;
             }
@@ -134,7 +156,7 @@ impl StandingReceive<'_> {
                 return Ok((count, records));
             }
             if grants.len() > 1 {
-                grants = &grants[..1];
+                wanted = 1;
                 continue;
             }
             let (offsets, error) = records.damage.ok_or_else(detached_error)?;

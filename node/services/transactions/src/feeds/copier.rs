@@ -24,6 +24,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::feeds::pacing::{self, Pacing};
 use crate::feeds::source::{self, RECORDS_MAX, Selection, Source};
+use crate::feeds::window::Turns;
 use crate::feeds::{Feeds, skip};
 use crate::unit::{Unit, UnitWrite};
 
@@ -67,6 +68,8 @@ pub(crate) struct Copier {
     checkpoint_at: Instant,
     /// Whether the pass failed only because a share group's queue is full, which is no pause.
     awaits_room: bool,
+    /// Whether the last pass has found the window full, and left records behind.
+    is_delayed: bool,
     is_paused: bool,
     logged_at: Option<Instant>,
 }
@@ -84,6 +87,7 @@ impl Copier {
             skipped: ExpiredRange::default(),
             checkpoint_at: Instant::now(),
             awaits_room: false,
+            is_delayed: false,
             is_paused: false,
             logged_at: None,
             source,
@@ -138,11 +142,13 @@ impl Copier {
         let service = Arc::clone(&self.service);
         self.source.follow_changes(&service.node);
         self.source.authorize(&service.node)?;
-        service.queues.queue(&self.source.feed().queue)?;
+        let (target, _) = service.queues.queue(&self.source.feed().queue)?;
+        let window = service.windows.to(service.node.router.leader(target.shard));
+        let mut turns = window.turns(std::mem::take(&mut self.is_delayed)).await;
         let _permit = service.active.acquire().await.expect("the semaphore is never closed");
         let replica = self.source.replica(&service.node)?;
         let reading = source::context(&service.node, &replica);
-        let Some(Range { start: expired_to, end }) = self.source.range(&reading).await? else {
+        let Some(Range { start: expired_to, mut end }) = self.source.range(&reading).await? else {
             // A deleted partition needs no checkpoint.
             self.stored = None;
             return Ok(Progress::CaughtUp);
@@ -170,16 +176,18 @@ impl Copier {
             self.skipped.add(self.next, expired_to, self.stored.unwrap_or(0));
             // Records that expire while they are being copied are no loss, unless that fails.
             service.log.note_reader(self.source.key(), next, self.skipped);
-            let copied = self.copy(&records, next).await;
+            let copied = self.copy(&records, next, &mut turns).await;
             service.log.note_reader(self.source.key(), self.next, self.skipped);
             // The records from `self.next` on are read again, and counted then.
             let passed = |offsets: &[u64]| offsets.partition_point(|at| *at < self.next) as u64;
             service.loops.inc_by(passed(&returned));
             let matched = records.partition_point(|(at, _)| *at < self.next) as u64;
-            let unmatched = if copied.is_ok() { unmatched } else { 0 };
+            let unmatched = if copied.is_ok() && self.next == next { unmatched } else { 0 };
             let counts = MatchCounts { matched, unmatched, failed: passed(&failed) };
             service.log.count_examined(&self.source.row.name, counts);
             copied?;
+            end = end.max(next);
+            self.is_delayed = turns.is_delayed && self.next < end;
         }
         if self.needs_checkpoint() && Instant::now() >= self.checkpoint_at {
             self.commit(Vec::new(), self.next).await?;
@@ -224,18 +232,30 @@ impl Copier {
     }
 
     /// Sends the matching records below the offset `end`, in as few units of work as the queue
-    /// accepts.
-    async fn copy(&mut self, mut records: &[(u64, Record)], end: u64) -> Result<(), Error> {
+    /// accepts. Stops early if a unit can get no turn.
+    async fn copy(
+        &mut self,
+        mut records: &[(u64, Record)],
+        end: u64,
+        turns: &mut Turns<'_>,
+    ) -> Result<(), Error> {
+        let selected = records.len();
         while let Some(&(first, _)) = records.first() {
             self.next = first;
-            let messages = self.batch(records)?;
+            let messages = self.batch(records, turns.room().min(UNIT_BYTES))?;
             let (count, first_bytes) = (messages.len(), staging::bytes_of(&messages[0]));
             let next = records.get(count).map_or(end, |(offset, _)| *offset);
+            let bytes = messages.iter().map(staging::bytes_of).sum();
+            let Some(turn) = turns.next(bytes, count == selected).await else { return Ok(()) };
+            // The permission or the queue may have changed during the wait.
+            self.source.authorize(&self.service.node)?;
+            self.check_queue()?;
             let queue = &self.source.feed().queue;
             let span = MessageSpan::start(Operation::Send, None, queue, |summary| {
                 summary.add_headers(messages.iter().map(|it| &it.headers));
             });
             let committed = self.commit(messages, next).await;
+            turn.finish(committed.is_ok());
             span.finish(committed.as_ref().err());
             match committed {
                 Ok(()) => {
@@ -279,19 +299,21 @@ impl Copier {
         error
     }
 
+    /// A share group's reset gives the queue's name to a new queue, for a new feed.
+    fn check_queue(&self) -> Result<(), Error> {
+        if self.source.row.share().is_some() { self.check_exists() } else { Ok(()) }
+    }
+
     /// Returns the messages for the first of `records`: at least one.
-    fn batch(&self, records: &[(u64, Record)]) -> Result<Vec<NewMessage>, Error> {
-        // A share group's reset gives the queue's name to a new queue, for a new feed.
-        if self.source.row.share().is_some() {
-            self.check_exists()?;
-        }
+    fn batch(&self, records: &[(u64, Record)], bytes_max: usize) -> Result<Vec<NewMessage>, Error> {
+        self.check_queue()?;
         let (_, settings) = self.service.queues.queue(&self.source.feed().queue)?;
         let (mut messages, mut bytes) = (Vec::new(), 0);
         for (offset, record) in records.iter().take(self.pacing.batch_max()) {
             let message = self.source.converter.message(*offset, record, &settings);
             bytes += staging::bytes_of(&message);
             messages.push(message);
-            if bytes >= UNIT_BYTES {
+            if bytes >= bytes_max {
                 break;
             }
         }

@@ -282,6 +282,7 @@ impl Task {
             0 => RESERVE_MAX,
         };
         let leases = (u64::from(settings.in_flight_max) / 2).saturating_sub(counts.leased);
+        let message_bytes = state.bytes / state.unsettled.max(1);
         self.version += u64::from(self.state.as_ref() != Some(&state));
         self.state = Some(state);
         Observation {
@@ -293,6 +294,7 @@ impl Task {
             is_single_active: settings.single_active_consumer,
             tracks_demand: settings.exempts_demand(),
             unsent_max: u32::try_from(fitting).unwrap_or(u32::MAX).max(1),
+            message_bytes,
             read_ahead: settings.allows_read_ahead().then_some((reserve.min(RESERVE_MAX), leases)),
         }
     }

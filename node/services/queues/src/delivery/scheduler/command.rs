@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use kontiki_shards::Error;
+use kontiki_shards::outbox::Reservation;
 use kontiki_state::queue::{Acquire, ConsumerWakeup, Grant};
 use tokio::time::Instant;
 
 use super::Scheduler;
 use super::deal::{Bounds, RECEIVES_MAX, Share, deal, may_interleave};
+use super::links::Links;
 use super::receiver::{Phase, ReceiveKind, Receiver};
 use crate::limits::MESSAGES_MAX;
 
@@ -17,6 +19,8 @@ const LEASES_MAX: u32 = 4_096;
 const REQUESTS_MAX: usize = 1_024;
 /// How long lower priorities wait for a poll without credit to be repeated.
 const PRIORITY_GRACE: Duration = Duration::from_millis(10);
+/// How long a command keeps its turns on links. A shard with stalled commits must not block others.
+const TURN_HOLD_MAX: Duration = Duration::from_millis(750);
 /// A command that skips this many messages may have stopped at its limit on skipped messages.
 const LONG_SEARCH_MESSAGES: u64 = 1_024;
 
@@ -45,6 +49,7 @@ struct Request {
     expected: u64,
     /// The receiver's turns before and after the command.
     turns: (u64, u64),
+    link_turn: Option<Reservation>,
 }
 
 #[derive(Debug)]
@@ -59,6 +64,19 @@ pub(super) struct InFlightCommand {
     claimed: u64,
     version: u64,
     cursor: u64,
+    submitted_at: Instant,
+}
+
+impl InFlightCommand {
+    /// Returns the time at which it loses its turns on links, if it has any.
+    pub(super) fn turns_end_at(&self) -> Option<Instant> {
+        let has_turns = self.requests.iter().any(|request| request.link_turn.is_some());
+        has_turns.then(|| self.submitted_at + TURN_HOLD_MAX)
+    }
+
+    pub(super) fn release_turns(&mut self) {
+        self.requests.iter_mut().for_each(|request| request.link_turn = None);
+    }
 }
 
 impl Scheduler {
@@ -80,7 +98,18 @@ impl Scheduler {
 
     /// Returns the next command, if one is due, and ends the receives that have had their chance.
     pub(crate) fn next_command(&mut self, now: Instant) -> Option<LeaseCommand> {
-        let observed = self.observed?;
+        let late =
+            self.in_flight.iter_mut().take_while(|it| it.submitted_at + TURN_HOLD_MAX <= now);
+        late.for_each(InFlightCommand::release_turns);
+        self.links.collect();
+        let command = self.observed.and_then(|observed| self.advance(observed, now));
+        if command.is_none() {
+            self.links.release_unused();
+        }
+        command
+    }
+
+    fn advance(&mut self, observed: u64, now: Instant) -> Option<LeaseCommand> {
         self.held_priority.take_if(|(_, until)| *until <= now);
         self.priorities_until.take_if(|until| *until <= now);
         self.finish_due(observed, |this, it| {
@@ -89,9 +118,12 @@ impl Scheduler {
         let (is_waiting, claimed) = (self.must_wait(), self.claimed());
         let (command, is_partial) = if is_waiting { (None, true) } else { self.build(now, false) };
         // The messages that earlier commands have claimed may turn out to be left over.
-        let is_dealt =
-            !is_partial && claimed == 0 || self.queue.available == 0 || self.is_exhausted();
+        let is_empty = self.queue.available == 0 || self.is_exhausted();
+        let is_dealt = !is_partial && claimed == 0 || is_empty;
         self.finish_due(observed, |this, it| {
+            if this.links.blocks(it) {
+                return is_empty || it.has_given_up || it.is_refill || !this.may_serve(it);
+            }
             is_dealt || !is_waiting && (it.is_refill || !this.may_serve(it))
         });
         let may_be_awaited = self.held_priority.is_some() || !self.absent.is_empty();
@@ -141,22 +173,40 @@ impl Scheduler {
         is_allowed && self.held_priority.is_none_or(|(priority, _)| params.priority >= priority)
     }
 
-    fn shares(&self, bounds: Bounds, now: Instant) -> (Vec<Share<'_>>, bool) {
+    /// Returns the shares of the next command, and whether they leave messages for a later one.
+    fn fitting_shares(
+        &self,
+        links: &mut Links,
+        bounds: Bounds,
+        now: Instant,
+    ) -> (Vec<Share<'_>>, bool) {
+        loop {
+            let (mut shares, is_waiting) = self.shares(links, bounds, now);
+            self.add_read_ahead(links, &mut shares, bounds);
+            let is_cut = links.cut(&mut shares, self.queue.message_bytes, &self.wake);
+            // If their links have just turned out to be full, other receives get the messages.
+            if !(is_cut && shares.is_empty()) {
+                return (shares, is_waiting || is_cut);
+            }
+        }
+    }
+
+    fn shares(&self, links: &Links, bounds: Bounds, now: Instant) -> (Vec<Share<'_>>, bool) {
         let all = self.order.iter().map(|rank| &self.receivers[&rank.id]);
-        let servable = all.filter(|receiver| self.may_serve(receiver));
+        let servable = all.filter(|receiver| self.may_serve(receiver) && !links.blocks(receiver));
         if !self.queue.is_single_active {
             return deal(servable, bounds, now);
         }
         // Only `apply` knows which of them is active, so each asks for all messages.
         let share = |receiver| {
             let room = Receiver::room(receiver, bounds.unsent_max);
-            Share { receiver, room, count: room.min(bounds.supply).min(bounds.leases_max) }
+            Share::new(receiver, room, room.min(bounds.supply).min(bounds.leases_max))
         };
         (servable.map(share).filter(|share| share.count > 0).take(RECEIVES_MAX).collect(), false)
     }
 
     /// Adds the messages beyond their credit that consumers may buffer from a deep backlog.
-    fn add_read_ahead<'a>(&'a self, shares: &mut Vec<Share<'a>>, bounds: Bounds) {
+    fn add_read_ahead<'a>(&'a self, links: &Links, shares: &mut Vec<Share<'a>>, bounds: Bounds) {
         let is_free = !self.has_priorities() && self.queue.plan.at_most.is_none();
         let Some((reserve, leases)) = self.queue.read_ahead.filter(|_| is_free) else { return };
         let dealt: u64 = shares.iter().map(|share| share.count).sum();
@@ -167,8 +217,8 @@ impl Scheduler {
         }
         let due = self.due.iter().map(|id| &self.receivers[id]);
         let refills = due.filter(|it| it.is_refill && it.is_open() && it.credit() == 0);
-        let refills = refills.take(RECEIVES_MAX - shares.len());
-        shares.extend(refills.map(|receiver| Share { receiver, room: 0, count: 0 }));
+        let refills = refills.filter(|it| !links.blocks(it)).take(RECEIVES_MAX - shares.len());
+        shares.extend(refills.map(|receiver| Share::new(receiver, 0, 0)));
         let each = spare / shares.len().max(1) as u64;
         // They must fit in the response, even if they are above average size.
         let fitting = u64::from(bounds.unsent_max / 3).min(MESSAGES_MAX as u64);
@@ -185,6 +235,19 @@ impl Scheduler {
     /// Builds a command and records it as in flight. Also returns whether it leaves messages for
     /// a later one.
     fn build(&mut self, now: Instant, is_appended: bool) -> (Option<LeaseCommand>, bool) {
+        // The shares borrow the scheduler while they take their turns.
+        let mut links = std::mem::take(&mut self.links);
+        let built = self.build_with(&mut links, now, is_appended);
+        self.links = links;
+        built
+    }
+
+    fn build_with(
+        &mut self,
+        links: &mut Links,
+        now: Instant,
+        is_appended: bool,
+    ) -> (Option<LeaseCommand>, bool) {
         let (queue, leasable) = (&self.queue, self.leasable());
         let bounds = Bounds {
             supply: leasable.max(self.announced),
@@ -194,8 +257,7 @@ impl Scheduler {
         if bounds.supply == 0 {
             return (None, false);
         }
-        let (mut shares, is_waiting) = self.shares(bounds, now);
-        self.add_read_ahead(&mut shares, bounds);
+        let (mut shares, is_waiting) = self.fitting_shares(links, bounds, now);
         if shares.is_empty() {
             return (None, is_waiting);
         }
@@ -204,7 +266,7 @@ impl Scheduler {
         // A FIFO queue's leases belong to one consumer per group.
         let interleaves = !queue.is_fifo && may_interleave(&shares);
         let (requests, acquires): (Vec<_>, Vec<_>) =
-            shares.iter().map(|share| self.request(share, interleaves)).unzip();
+            shares.iter_mut().map(|share| self.request(share, interleaves)).unzip();
         let recipients = shares.iter().map(|share| share.receiver.params.recipient.clone());
         let recipients = match shares.iter().any(|it| it.receiver.params.recipient.is_some()) {
             true => recipients.map(Option::unwrap_or_default).collect(),
@@ -219,6 +281,7 @@ impl Scheduler {
             claimed: if is_appended { expected.min(leasable) } else { expected },
             version: queue.version,
             cursor: queue.cursor,
+            submitted_at: now,
         };
         self.advance_turns(&mut command.requests);
         (self.announced, self.is_unblocked) = (self.announced.saturating_sub(expected), false);
@@ -227,7 +290,7 @@ impl Scheduler {
         (Some(LeaseCommand { number, requests: acquires, recipients }), is_full || is_waiting)
     }
 
-    fn request(&self, share: &Share<'_>, interleaves: bool) -> (Request, Acquire) {
+    fn request(&self, share: &mut Share<'_>, interleaves: bool) -> (Request, Acquire) {
         let Receiver { id, params, turn, .. } = share.receiver;
         // Such a poll also takes the messages that arrive before the command is applied.
         let is_greedy = params.kind == ReceiveKind::Greedy
@@ -238,7 +301,8 @@ impl Scheduler {
         let max = u32::try_from(max).expect("a share is at most one response");
         let (consumer, epoch) = (params.identity.key, params.identity.epoch);
         let acquire = Acquire { max, consumer, epoch, interleaves, ..params.wanted };
-        (Request { id: *id, max, expected: share.count, turns: (*turn, 0) }, acquire)
+        let (expected, link_turn) = (share.count, share.turn.take());
+        (Request { id: *id, max, expected, turns: (*turn, 0), link_turn }, acquire)
     }
 
     /// Moves the receives to the end of the rotation, so that the next command continues the round.
@@ -279,15 +343,16 @@ impl Scheduler {
             self.queue.available.saturating_sub(command.claimed.min(leased as u64));
         self.was_short = granted.iter().any(Vec::is_empty);
         self.exhausted_version = (is_applied && leased == 0).then_some(command.version);
-        for (request, grants) in command.requests.iter().zip(granted) {
+        for (request, grants) in command.requests.into_iter().zip(granted) {
+            let id = request.id;
             self.complete_request(request, grants, is_applied.then_some(command.cursor), now);
-            error.iter().for_each(|error| self.fail(request.id, error.clone()));
+            error.iter().for_each(|error| self.fail(id, error.clone()));
         }
     }
 
     fn complete_request(
         &mut self,
-        request: &Request,
+        request: Request,
         mut grants: Vec<Grant>,
         cursor: Option<u64>,
         now: Instant,
@@ -302,6 +367,7 @@ impl Scheduler {
                 }
             } else if receiver.phase == Phase::Pending {
                 served_poll = (!receiver.reports_credit()).then_some(receiver.params.priority);
+                receiver.link_turns.extend(request.link_turn.filter(|_| !receiver.is_stalled));
                 receiver.accept(std::mem::take(&mut grants));
             }
         });

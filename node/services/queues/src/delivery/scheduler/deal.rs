@@ -1,5 +1,6 @@
 //! Divides messages among receives: by priority, and in turns within a priority.
 
+use kontiki_shards::outbox::Reservation;
 use tokio::time::Instant;
 
 use super::receiver::{ReceiveKind, Receiver};
@@ -15,6 +16,14 @@ pub(super) struct Share<'a> {
     /// The most messages that it can take.
     pub(super) room: u64,
     pub(super) count: u64,
+    /// The turn on the link to its node.
+    pub(super) turn: Option<Reservation>,
+}
+
+impl<'a> Share<'a> {
+    pub(super) fn new(receiver: &'a Receiver, room: u64, count: u64) -> Self {
+        Self { receiver, room, count, turn: None }
+    }
 }
 
 /// The limits of one command.
@@ -58,7 +67,7 @@ pub(super) fn deal<'a>(
             if room > 0 {
                 first_round += if receiver.params.kind == ReceiveKind::Greedy { room } else { 1 };
                 free -= usize::from(!is_awaited);
-                level.push(Share { receiver, room, count: 0 });
+                level.push(Share::new(receiver, room, 0));
             }
         }
         let is_awaited = |share: &Share<'_>| share.receiver.is_awaited(now);

@@ -14,8 +14,6 @@ const MESSAGE_OVERHEAD_BYTES: u64 = 64;
 /// A queue's turns on the links to its consumers' nodes.
 #[derive(Debug, Default)]
 pub(super) struct Links {
-    /// Notified when a turn comes.
-    pub(super) wake: Arc<Notify>,
     /// The queue's place on each full link.
     waiting: Vec<Reservation>,
     /// The turns that have come, and that the next command may use.
@@ -42,14 +40,19 @@ impl Links {
     }
 
     /// Cuts the shares of other nodes to the turns that they get, and removes those without one.
-    /// Returns whether that left messages for a later command.
-    pub(super) fn cut(&mut self, shares: &mut Vec<Share<'_>>, average_bytes: u64) -> bool {
+    /// Returns whether that left messages for a later command. `wake` is notified of later turns.
+    pub(super) fn cut(
+        &mut self,
+        shares: &mut Vec<Share<'_>>,
+        average_bytes: u64,
+        wake: &Arc<Notify>,
+    ) -> bool {
         let message_bytes = average_bytes.max(self.recent_bytes) + MESSAGE_OVERHEAD_BYTES;
         let mut is_cut = false;
         shares.retain_mut(|share| {
             let Some(flow) = &share.receiver.params.flow else { return true };
             let fitting = (flow.room() / message_bytes).max(1);
-            share.turn = self.take_turn(flow, share.count.min(fitting) * message_bytes);
+            share.turn = self.take_turn(flow, share.count.min(fitting) * message_bytes, wake);
             let granted = share.turn.as_ref().map_or(0, |it| (it.bytes() / message_bytes).max(1));
             is_cut |= granted < share.count;
             (share.count, share.room) = (share.count.min(granted), share.room.min(fitting));
@@ -58,13 +61,13 @@ impl Links {
         is_cut
     }
 
-    fn take_turn(&mut self, flow: &Flow, bytes: u64) -> Option<Reservation> {
+    fn take_turn(&mut self, flow: &Flow, bytes: u64, wake: &Arc<Notify>) -> Option<Reservation> {
         if let Some(at) = self.granted.iter().position(|turn| turn.flow() == flow) {
             return Some(self.granted.swap_remove(at));
         } else if self.is_waiting(flow) {
             return None;
         }
-        let turn = flow.reserve(bytes, &self.wake);
+        let turn = flow.reserve(bytes, wake);
         if turn.is_granted() {
             return Some(turn);
         }

@@ -6,6 +6,7 @@ use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use kontiki_shards::Error;
+use kontiki_shards::outbox::{Flow, Reservation};
 use kontiki_state::queue::{Acquire, Grant};
 use tokio::time::Instant;
 
@@ -52,6 +53,8 @@ pub(crate) struct ReceiveParams {
     pub(crate) read_ahead: u32,
     /// Describes the client, if the queue is tracked.
     pub(crate) recipient: Option<String>,
+    /// The queue's share of the link to the consumer's node, if that is another one.
+    pub(crate) flow: Option<Flow>,
 }
 
 /// Lower ranks are served first.
@@ -86,6 +89,12 @@ pub(super) struct Receiver {
     pub(super) requested: u32,
     /// The leases that its caller has not taken.
     pub(super) granted: Vec<Grant>,
+    /// The turns on the link for those leases.
+    pub(super) link_turns: Vec<Reservation>,
+    /// Whether its caller cannot send now. It then holds no turns, which would delay others.
+    pub(super) is_stalled: bool,
+    /// Whether it waits no longer for a turn on the link.
+    pub(super) has_given_up: bool,
     /// Whether it came too late to be waited for. Its equals then do not wait for the next one.
     pub(super) is_slow: bool,
     pub(super) is_expired: bool,
@@ -116,6 +125,9 @@ impl Receiver {
             sent: 0,
             requested: 0,
             granted: Vec::new(),
+            link_turns: Vec::new(),
+            is_stalled: false,
+            has_given_up: false,
             is_expired: params.wanted.polls,
             is_dismissed: false,
             is_refill: params.wanted.max == 0,
