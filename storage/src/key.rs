@@ -58,6 +58,7 @@
 //!   63 refused     [name] a topic that is not created automatically for a time
 //!   73 move        [partition u64] the last move of a partition, if newer than its topic's row
 //!   74 mirror      [name] a promoted mirror that was deleted
+//!   75 permanent   [] the number of consumer groups that never expire
 //!   80 fence       [] the last planned switch that has stopped the writes of a data shard
 //!   shard u32::MAX, generation 0: node-local rows
 //!   64 identity    [] this node's identity
@@ -155,6 +156,7 @@ const REFUSED: u8 = 63;
 const MOVE: u8 = 73;
 const FENCE: u8 = 80;
 const DELETED_MIRROR: u8 = 74;
+const PERMANENT_GROUPS: u8 = 75;
 
 const IDENTITY: u8 = 64;
 const REPLICA: u8 = 65;

@@ -100,7 +100,9 @@ pub fn notice(all: &DescribeGraceResponse, named_max: usize) -> Vec<String> {
     if let more @ 1.. = losses.len().saturating_sub(named_max) {
         lines.push(format!("  data of {more} more, which `kontiki grace show` lists"));
     }
-    lines.push("  the offsets of any group that is unused for broker.groups.retention_ms".into());
+    lines.push(
+        "  the offsets of Kafka groups that are unused for broker.groups.retention_ms".into(),
+    );
     lines.push("To keep data, raise its limit. To delete it now, run `kontiki grace end`.".into());
     if losses.iter().any(|it| it.kind == "queue" && it.expiring > 0 && !it.delivers_expired) {
         lines.push(

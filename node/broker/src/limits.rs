@@ -70,6 +70,7 @@ limits! {
     TransactionalIds "transactional_ids",
     PartitionTransactions "partition_transactions",
     PendingOffsets "pending_offsets",
+    PermanentGroups "permanent_groups",
     QueueLength "queue_length",
     QueueBytes "queue_bytes",
     ListenerConnections "listener_connections",

@@ -70,6 +70,7 @@ mod names;
 mod node;
 mod parking;
 mod pending_offsets;
+mod permanent_groups;
 mod publishing;
 mod rabbitmq;
 mod reading;

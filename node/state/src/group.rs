@@ -11,6 +11,7 @@
 mod apply;
 mod command;
 mod pending;
+mod permanent;
 pub mod read;
 
 use bytes::Bytes;
@@ -25,6 +26,7 @@ pub use self::pending::{
     Expected, PENDING_MAX, StageOffsets, finish_offsets, most_pending, restore_pending,
     stage_offsets,
 };
+pub use self::permanent::permanent_count;
 use crate::codec;
 
 const VERSION: u8 = 1;
@@ -75,6 +77,9 @@ pub struct GroupSummary {
     /// Time of the last save, in milliseconds since 1970.
     #[n(5)]
     pub saved_ms: i64,
+    /// Whether [`permanent_count`] includes the group.
+    #[cbor(n(6), with = "crate::codec::unset", has_nil)]
+    pub is_counted: bool,
 }
 
 impl GroupSummary {
@@ -105,11 +110,11 @@ pub struct CommittedOffset {
     /// Commit time, in milliseconds since 1970.
     #[n(3)]
     pub committed_ms: i64,
-    /// Whether the offset is a projector's checkpoint: a unit of work committed it with an expected
-    /// value and without a member. Its group never expires, because a replay would repeat the
-    /// projector's writes.
+    /// Whether the offset keeps its group from expiring. Native commits set it, and those of Kafka
+    /// clients do not. Below [`PERMANENT_GROUPS`](crate::level::FeatureLevel::PERMANENT_GROUPS),
+    /// only a projector's checkpoint has it.
     #[cbor(n(4), with = "crate::codec::unset", has_nil)]
-    pub is_checkpoint: bool,
+    pub is_permanent: bool,
     /// If the offset was copied from the source of a mirror, a time before it was read there, in
     /// milliseconds since 1970.
     #[n(5)]
@@ -156,6 +161,7 @@ pub fn check_row(space: Space, row_key: &[u8], value: &[u8]) -> Result<(), Error
         Some(keys::Row::Group) => GroupSummary::decode(space.shard, value).map(drop),
         Some(keys::Row::Committed) => CommittedOffset::decode(space.shard, value).map(drop),
         Some(keys::Row::Pending) => pending::PendingRow::decode(space, value).map(drop),
+        Some(keys::Row::PermanentCount) => permanent::decode_count(space, value).map(drop),
         Some(keys::Row::State) | None => Ok(()),
     }
 }

@@ -38,6 +38,8 @@ impl FeatureLevel {
     /// The feature level from which a queue keeps the dead letters that have no target, and its
     /// limits apply to those that wait for one.
     pub const KEPT_MESSAGES: Self = Self(12);
+    /// The feature level from which native commits never expire, and shards count their groups.
+    pub const PERMANENT_GROUPS: Self = Self(12);
     /// A shard that is raised to this level or a later one spares stored messages as
     /// [`RaiseSparing`](crate::partition::Command::RaiseSparing) does.
     pub const SPARING_RAISES: Self = Self(12);

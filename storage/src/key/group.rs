@@ -9,7 +9,9 @@ use std::borrow::Cow;
 use bytes::{BufMut as _, Bytes, BytesMut};
 use sha2::{Digest as _, Sha256};
 
-use super::{COMMITTED, GROUP, GROUP_STATE, PENDING, SPACE_BYTES, Space, state_key};
+use super::{
+    COMMITTED, GROUP, GROUP_STATE, PENDING, PERMANENT_GROUPS, SPACE_BYTES, Space, state_key,
+};
 use crate::engine::KeyRange;
 use crate::id::TopicId;
 
@@ -81,6 +83,12 @@ pub fn groups(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, GROUP, 0))
 }
 
+/// Key of the number of groups in the shard that never expire.
+#[must_use]
+pub fn permanent_count(space: Space) -> Bytes {
+    state_key(space, PERMANENT_GROUPS, 0).freeze()
+}
+
 /// Returns the group name in a [`group`] or [`state`] key.
 #[must_use]
 pub fn name_of(key: &[u8]) -> Option<&str> {
@@ -150,6 +158,8 @@ pub enum Row {
     Committed,
     /// The row with the pending offsets in a partition; see [`pending`].
     Pending,
+    /// The row with the number of permanent groups; see [`permanent_count`].
+    PermanentCount,
 }
 
 /// Returns the type of group row that a key belongs to; `None` for other keys.
@@ -160,6 +170,7 @@ pub fn row_of(key: &[u8]) -> Option<Row> {
         GROUP_STATE => Some(Row::State),
         COMMITTED => Some(Row::Committed),
         PENDING => Some(Row::Pending),
+        PERMANENT_GROUPS => Some(Row::PermanentCount),
         _ => None,
     }
 }
@@ -183,6 +194,7 @@ mod tests {
         let space = Space::first(ShardId(3));
         assert_eq!(&group(space, "ann")[..], b"\0\0\0\x03\0\0\0\x01\x18ann");
         assert_eq!(&state(space, "ann")[..], b"\0\0\0\x03\0\0\0\x01\x19ann");
+        assert_eq!(&permanent_count(space)[..], b"\0\0\0\x03\0\0\0\x01\x4b");
         let committed = committed(space, "ann", TopicId(258), 7);
         let expected = b"\0\0\0\x03\0\0\0\x01\x1a\x03ann\0\0\0\0\0\0\x01\x02\0\0\0\x07";
         assert_eq!(&committed[..], expected);
@@ -221,7 +233,10 @@ mod tests {
     fn backups_include_groups() {
         let space = Space::first(ShardId(1));
         let offsets = [committed(space, "a", TopicId(1), 0), pending(space, "a", TopicId(1), 0)];
-        for key in [group(space, "a"), state(space, "a")].into_iter().chain(offsets) {
+        for key in [group(space, "a"), state(space, "a"), permanent_count(space)]
+            .into_iter()
+            .chain(offsets)
+        {
             assert!(is_backed_up(strip_space(&key)));
             assert!(row_of(&key).is_some());
         }

@@ -34,6 +34,7 @@ pub(super) async fn observe_all(
     let shards: BTreeMap<ShardId, Shard> =
         node.maintained_shards().into_iter().map(|shard| (shard.id(), shard)).collect();
     for shard in shards.values() {
+        observe_groups(shard, node.options.groups.permanent_max, survey);
         observe_transactions(shard, &node.options.transactions, survey);
     }
     let mut next = Some(PartitionId(0));
@@ -98,12 +99,20 @@ fn observe_hosts(node: &Node, listeners: &dyn ListenerUsage, survey: &mut Survey
     }
 }
 
-fn observe_transactions(shard: &Shard, options: &TransactionOptions, survey: &mut Survey) {
+fn observe_groups(shard: &Shard, permanent_max: u32, survey: &mut Survey) {
     let (view, space) = shard.view();
     if let Ok(Some((name, used))) = group::most_pending(view.as_ref(), space) {
         let (used, max) = (used as u64, group::PENDING_MAX as u64);
         survey.observe(Limit::PendingOffsets, format_args!("group {name:?}"), used, max);
     }
+    if let Ok(used) = group::permanent_count(view.as_ref(), space) {
+        let (used, max) = (u64::from(used), u64::from(permanent_max));
+        survey.observe(Limit::PermanentGroups, format_args!("shard {}", shard.id()), used, max);
+    }
+}
+
+fn observe_transactions(shard: &Shard, options: &TransactionOptions, survey: &mut Survey) {
+    let (view, space) = shard.view();
     let Ok(totals) = transaction::read::totals(view.as_ref(), space) else { return };
     for (limit, used, max) in [
         (Limit::OpenTransactions, totals.unfinished, options.open_max),

@@ -98,10 +98,11 @@ impl Session {
         call.finish(self.services.groups.membership(join))
     }
 
-    /// Commits a group's offsets. Returns a result for each offset.
+    /// Commits a group's offsets, which never expire. Returns a result for each offset.
     ///
     /// # Errors
-    /// The client is not a member that may commit. No offset is committed then.
+    /// The client is not a member that may commit, or there are too many permanent groups. No
+    /// offset is committed then.
     pub async fn commit_offsets(
         &self,
         group: &str,
@@ -120,7 +121,8 @@ impl Session {
         call.finish_all(result)
     }
 
-    /// Like [`commit_offsets`](Self::commit_offsets), for a connection that pipelines its commits.
+    /// Like [`commit_offsets`](Self::commit_offsets), for a Kafka connection, which pipelines its
+    /// commits. These offsets expire, as in Kafka.
     ///
     /// # Errors
     /// The client is not a member that may commit.

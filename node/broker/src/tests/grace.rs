@@ -9,8 +9,8 @@ use kontiki_storage::memory::{Device, Disk};
 use super::backups::back_up;
 use super::events_read::{STORE, alter, append, delete, found, store_node, stream};
 use super::node::{BEGIN_MS, TestNode, record};
+use super::permanent_groups::commit_as_kafka;
 use crate::events::request::LimitChanges;
-use crate::groups::coordinator::Committer;
 use crate::groups::offsets::Offset;
 use crate::topics::grace::GraceRequest;
 use crate::{Kind, Routing, testing};
@@ -30,7 +30,7 @@ async fn restored_late() -> TestNode {
     old.produce("t", 0, vec![record(b"1"), record(b"2")]).await.unwrap();
     let (topic, metadata) = ("t".to_owned(), String::new());
     let read = vec![Offset { topic, partition: 0, offset: 1, leader_epoch: None, metadata }];
-    old.session.commit_offsets("g", Committer::default(), read, Routing::Forward).await.unwrap();
+    commit_as_kafka(&old, "g", read).await;
     // After the restore, the message moves to `q`, and expires there too.
     old.create_queue("q", &[("time_to_live_ms", "1000")]).await;
     old.create_queue("delay", &[("time_to_live_ms", "60000"), ("dead_letter", "q")]).await;

@@ -10,6 +10,7 @@ use kontiki_state::settings::Overrides;
 use kontiki_storage::memory::{CrashRetention, Disk};
 
 use super::node::{BEGIN_MS, TestNode, eventually, node, node_on, node_with, record};
+use super::permanent_groups::commit_as_kafka;
 use crate::groups::coordinator::{
     Committer, CoordinatorRequest, CoordinatorResponse, GroupState, Heartbeat, HeartbeatResponse,
     MemberInfo, Pattern, PatternSyntax, PatternUser, Subscription,
@@ -315,14 +316,12 @@ async fn connected_members_are_notified_of_changes_and_can_reconnect() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_group_without_members_expires_after_its_retention() {
+async fn a_kafka_group_without_members_expires_after_its_retention() {
     let mut options = Options::default();
     options.groups.retention_ms = 1_000;
     let node = node_with(options).await;
     node.create("orders", 1, Overrides::default()).await;
-    let committed =
-        node.session.commit_offsets("simple", Committer::default(), vec![offset(0, 0)], LOCAL);
-    committed.await.expect("the group is empty");
+    commit_as_kafka(&node, "simple", vec![offset(0, 0)]).await;
     let count = || node.metric("broker_groups_forgotten_total");
     assert_eq!(count(), 0);
     node.time_ms.fetch_add(1_100, std::sync::atomic::Ordering::SeqCst);

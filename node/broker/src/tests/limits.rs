@@ -37,6 +37,7 @@ fn usage(node: &TestNode, limit: &str) -> f64 {
 async fn the_usage_of_a_limit_is_that_of_its_fullest_object() {
     let (log, mut options) = (LogLines::capture(), Options::default());
     (options.transactions.keys_max, options.transactions.ids_max) = (4, 2);
+    options.groups.permanent_max = 5;
     let node = node_with(options).await;
     let watch = tokio::spawn(node.broker.watch_limits(Box::new(OneListener)));
     node.create("orders", 2, Overrides::default()).await;
@@ -57,6 +58,7 @@ async fn the_usage_of_a_limit_is_that_of_its_fullest_object() {
     let by = Committer::default();
     let staged = node.session.commit_transactional_offsets("tx", producer, false, "g", by, offsets);
     assert!(staged.await.unwrap()[0].is_ok());
+    assert!(node.session.reset_offsets("native", vec![offset()]).await.unwrap()[0].is_ok());
 
     tokio::time::sleep(Duration::from_secs(2)).await;
     for (limit, expected) in [
@@ -69,6 +71,7 @@ async fn the_usage_of_a_limit_is_that_of_its_fullest_object() {
         ("open_transactions", 1.0 / 10_000.0),
         ("partition_transactions", 1.0 / 1_024.0),
         ("pending_offsets", 1.0 / 64.0),
+        ("permanent_groups", 0.2),
         ("listener_connections", 0.9),
     ] {
         assert!((usage(&node, limit) - expected).abs() < 1e-12, "{limit}");

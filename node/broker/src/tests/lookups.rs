@@ -1,7 +1,6 @@
 //! Lookups by key: `Get`, `List`, the lifetime of the index, and waiting for a projector.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,7 +16,7 @@ use tokio::time::{Instant, sleep};
 
 use super::cluster::three_nodes;
 use super::isolation::writer::Writer;
-use super::node::{BEGIN_MS, TestNode, eventually, node_with};
+use super::node::{BEGIN_MS, TestNode, eventually};
 use super::routes::ann;
 use crate::groups::coordinator::Committer;
 use crate::groups::offsets::Offset;
@@ -308,21 +307,6 @@ async fn a_read_waits_for_the_projector() {
     ann.get_records(get_request("a")).await.unwrap();
     let error = ann.get_records(get_after(2)).await.unwrap_err();
     assert!(error.detail.contains("may not describe group"), "{error}");
-}
-
-#[tokio::test(start_paused = true)]
-async fn the_group_of_a_checkpoint_does_not_expire() {
-    let mut options = Options::default();
-    options.groups.retention_ms = 1_000;
-    let node = node_with(options).await;
-    node.create("source", 1, Overrides::default()).await;
-    commit_offset(&node, "projector", 1, Expected::None).await;
-    commit_offset(&node, "other", 1, Expected::Any).await;
-    node.time_ms.fetch_add(5_000, Ordering::SeqCst);
-    eventually("a group expires", || node.metric("broker_groups_forgotten_total") > 0).await;
-    sleep(Duration::from_secs(1)).await;
-    let groups = node.session.list_groups("", 0).await.unwrap().groups;
-    assert_eq!(groups.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>(), ["projector"]);
 }
 
 #[tokio::test]

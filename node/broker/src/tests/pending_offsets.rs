@@ -46,7 +46,13 @@ async fn apply(node: &TestNode, step: Step) -> Option<Rejection> {
 async fn stage(node: &TestNode, validated: ValidatedOffsets) -> Option<Rejection> {
     let ValidatedOffsets { version, offsets, .. } = validated;
     let offsets = offsets.into_iter().flatten().map(|one| (one, Expected::Any)).collect();
-    let stage = StageOffsets { group: "billing".to_owned(), version, offsets, exclusive: true };
+    let stage = StageOffsets {
+        group: "billing".to_owned(),
+        version,
+        offsets,
+        exclusive: true,
+        permanent_max: None,
+    };
     let writes = vec![Write::Offsets(stage)];
     apply(
         node,

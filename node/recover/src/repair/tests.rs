@@ -298,7 +298,8 @@ fn a_group_does_not_skip_records_that_reuse_lost_offsets() {
         metadata: String::new(),
     };
     let offsets = [(0, 1), (1, 9)].map(commit).to_vec();
-    cluster.run(1, group::Command::Commit { group: "g".to_owned(), version: 1, offsets });
+    let (group, permanent_max) = ("g".to_owned(), None);
+    cluster.run(1, group::Command::Commit { group, version: 1, offsets, permanent_max });
     assert!(cluster.repaired().contains("group \"g\" is rewound"));
     let state = &cluster.shards[&ShardId(1)];
     let committed = group::read::all_committed(state.view(), state.space, "g").unwrap();

@@ -14,7 +14,7 @@ impl Groups {
     /// committed one itself or has a newer copy. Returns whether any was lowered to its log end.
     ///
     /// # Errors
-    /// A topic is not a mirror, or a shard is unavailable.
+    /// A topic is not a mirror, there are too many permanent groups, or a shard is unavailable.
     #[boxed]
     pub async fn copy_offsets(
         &self,
@@ -42,7 +42,8 @@ impl Groups {
             commit.offset = commit.offset.min(end);
         }
         let copied_ms = time_ms.min(self.node.time_ms());
-        let command = Command::Copy { group: group.to_owned(), copied_ms, offsets };
+        let permanent_max = self.permanent_max();
+        let command = Command::Copy { group: group.to_owned(), copied_ms, offsets, permanent_max };
         let command = shard::Command::from(command).encode();
         let options = ProposeOptions::applied_by(self.node.default_deadline());
         let options = options.with_retries(Retries::Safe);

@@ -1,4 +1,5 @@
-//! Deletes unused groups after the retention period, and the offsets of deleted topics.
+//! Deletes unused groups after the retention period, unless they are permanent, and the offsets of
+//! deleted topics.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -72,7 +73,7 @@ async fn scan(groups: &Arc<Groups>, shard: &Shard) -> Result<(), Error> {
             let is_expired = head.members == 0
                 && head.kind != GroupKind::Share
                 && expires_ms <= groups.node.time_ms()
-                && !committed.iter().any(|(_, offset)| offset.is_checkpoint)
+                && !committed.iter().any(|(_, offset)| offset.is_permanent)
                 && !committed.iter().any(|(at, _)| is_in_grace(groups, at))
                 && read::pending(view.as_ref(), space, &name, None)?.is_empty();
             let command = match is_expired {

@@ -8,6 +8,7 @@ use futures_util::future::BoxFuture;
 use kontiki_log::offsets::{Backlog, FoundOffset, OffsetSpec, Query, Unread};
 use kontiki_shards::options::bounds;
 use kontiki_shards::{Code, Error, Kind, NameFilter, Routing, boxed};
+use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::group::{CommittedOffset, OFFSETS_MAX, PartitionCommit};
 use kontiki_storage::id::{ShardId, TopicId};
 use tokio::time::{Instant, timeout_at};
@@ -119,9 +120,18 @@ fn split<T: Clone>(items: &[T]) -> Vec<Vec<T>> {
 }
 
 impl Groups {
-    /// Like [`commit`](Self::commit) with forwarding. On the group's coordinator, it does not wait
-    /// for the connection's earlier commits before it is proposed. Offsets beyond
-    /// [`OFFSETS_MAX`] go into further writes, so an error can leave the first ones committed.
+    /// Returns the limit that a native commit carries, which makes its offsets permanent; `None` if
+    /// the cluster's feature level is too low for that.
+    #[must_use]
+    pub fn permanent_max(&self) -> Option<u32> {
+        let limit = self.node.options.groups.permanent_max;
+        self.node.supports(FeatureLevel::PERMANENT_GROUPS).then_some(limit)
+    }
+
+    /// Like [`commit`](Self::commit) with forwarding, for Kafka clients, whose offsets expire. On
+    /// the group's coordinator, it does not wait for the connection's earlier commits before it is
+    /// proposed. Offsets beyond [`OFFSETS_MAX`] go into further writes, so an error can leave the
+    /// first ones committed.
     ///
     /// # Errors
     /// As [`commit`](Self::commit).
@@ -136,7 +146,11 @@ impl Groups {
         let mut commits = Vec::with_capacity(offsets.len());
         let resolve = |offset: Offset| self.resolve_offset(offset).map(|it| commits.push(it));
         let outcomes = offsets.into_iter().map(resolve).collect();
-        let operation = GroupOperation::Commit { by: by.clone(), offsets: commits.clone() };
+        let operation = GroupOperation::Commit {
+            by: by.clone(),
+            offsets: commits.clone(),
+            permanent_max: None,
+        };
         let mut is_stored = false;
         if commits.len() <= OFFSETS_MAX
             && let Some(response) = self.try_enqueue(group, operation)
@@ -149,16 +163,17 @@ impl Groups {
         }
         if order.must_repeat(!is_stored).await {
             for part in split(&commits) {
-                self.call_leader(group, Commit(by.clone(), part), Routing::Forward).await?;
+                self.call_leader(group, Commit(by.clone(), part, None), Routing::Forward).await?;
             }
         }
         Ok(outcomes)
     }
 
-    /// Commits offsets. Returns one result per offset, in request order.
+    /// Commits offsets that never expire. Returns one result per offset, in request order.
     ///
     /// # Errors
-    /// There are too many offsets, or the coordinator rejects the committer. Nothing is committed.
+    /// There are too many offsets or permanent groups, or the coordinator rejects the committer.
+    /// Nothing is committed.
     #[boxed]
     pub async fn commit(
         &self,
@@ -170,7 +185,7 @@ impl Groups {
         let mut commits = Vec::with_capacity(offsets.len());
         let resolved = self.resolve_offsets(offsets)?.into_iter();
         let outcomes = resolved.map(|one| one.map(|commit| commits.push(commit))).collect();
-        self.call_leader(group, Commit(by, commits), routing).await?;
+        self.call_leader(group, Commit(by, commits, self.permanent_max()), routing).await?;
         Ok(outcomes)
     }
 

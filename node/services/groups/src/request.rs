@@ -40,6 +40,9 @@ pub(crate) enum GroupOperation {
         by: Committer,
         #[n(1)]
         offsets: Vec<PartitionCommit>,
+        /// Set for permanent offsets; see [`Groups::permanent_max`].
+        #[n(2)]
+        permanent_max: Option<u32>,
     },
     /// Reads the committed offsets of these partitions; `None` for all partitions.
     #[n(2)]
@@ -175,8 +178,8 @@ peer_requests! {
         GroupResponse::Coordinator(CoordinatorResponse::Described(group)) => group;
     pub(crate) EnsureShare() -> GroupDescription = GroupOperation::EnsureShare,
         GroupResponse::Coordinator(CoordinatorResponse::Described(group)) => group;
-    pub(crate) Commit(by: Committer, offsets: Vec<PartitionCommit>) -> () =
-        GroupOperation::Commit { by, offsets }, GroupResponse::Done => ();
+    pub(crate) Commit(by: Committer, offsets: Vec<PartitionCommit>, limit: Option<u32>) -> () =
+        GroupOperation::Commit { by, offsets, permanent_max: limit }, GroupResponse::Done => ();
     pub(crate) GetOffsets(of: Option<Vec<TopicPartition>>) -> Vec<(TopicPartition, CommittedOffset)>
         = GroupOperation::Committed(of), GroupResponse::Committed(found) => found;
     pub(crate) GetStable(of: Option<Vec<TopicPartition>>) -> StoredOffsets =

@@ -55,7 +55,7 @@ pub(crate) struct QueuedRequest {
 /// The remaining work for a request after the group coordinator has accepted it.
 enum PendingAction {
     Respond,
-    Commit(Vec<PartitionCommit>),
+    Commit { offsets: Vec<PartitionCommit>, permanent_max: Option<u32> },
     DeleteOffsets(Vec<TopicPartition>),
     Delete,
 }
@@ -414,9 +414,10 @@ impl GroupTask {
             self.last_token += 1;
             let (request, pending) = match operation {
                 GroupOperation::Coordinator(request) => (request, PendingAction::Respond),
-                GroupOperation::Commit { by, offsets } => {
+                GroupOperation::Commit { by, offsets, permanent_max } => {
                     let partitions = offsets.iter().map(|one| one.topic_partition).collect();
-                    (CoordinatorRequest::Commit { by, partitions }, PendingAction::Commit(offsets))
+                    let pending = PendingAction::Commit { offsets, permanent_max };
+                    (CoordinatorRequest::Commit { by, partitions }, pending)
                 }
                 GroupOperation::DeleteOffsets(partitions) => {
                     (CoordinatorRequest::CheckEmpty, PendingAction::DeleteOffsets(partitions))
@@ -477,7 +478,7 @@ impl GroupTask {
                 let _ = sender.send(Ok(GroupResponse::Coordinator(response)));
                 return Ok(());
             }
-            PendingAction::Commit(mut offsets) => {
+            PendingAction::Commit { mut offsets, permanent_max } => {
                 self.ensure_stored().await?;
                 let removed = offsets.extract_if(.., |one| one.offset == Offset::NONE);
                 let partitions: Vec<TopicPartition> =
@@ -489,7 +490,7 @@ impl GroupTask {
                 if self.coordinator.is_empty() {
                     self.record_use();
                 }
-                Command::Commit { group, version: self.version, offsets }
+                Command::Commit { group, version: self.version, offsets, permanent_max }
             }
             PendingAction::DeleteOffsets(mut partitions) => {
                 if let CoordinatorResponse::Subscribed(subscribed) = &response {

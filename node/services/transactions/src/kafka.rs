@@ -223,6 +223,7 @@ impl Transactions {
                     version,
                     offsets: commits,
                     exclusive: false,
+                    permanent_max: None,
                 })]
             });
             if enlisted.is_none() && !begins {

@@ -189,6 +189,8 @@ impl Code {
     pub const OFFSET_METADATA: Self = Self(1114);
     /// The partition is not, or no longer, assigned to the member.
     pub const GROUP_NOT_ASSIGNED: Self = Self(1115);
+    /// The group's shard has reached its limit of groups that never expire.
+    pub const PERMANENT_GROUPS_LIMIT: Self = Self(1116);
     /// A member of the group subscribes to the topic whose offsets were to be deleted.
     pub const GROUP_SUBSCRIBED: Self = Self(1210);
     /// The requested timeout of a transaction is out of range.

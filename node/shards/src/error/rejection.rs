@@ -71,6 +71,8 @@ fn detail(rejection: &Rejection) -> String {
     }
 }
 
+/// The limit of permanent groups is not `Throttled`, because clients would retry a commit without
+/// reporting it until an operator deletes groups.
 fn kind(rejection: &Rejection) -> Kind {
     match rejection {
         Rejection::Exchange(rejection) => exchange_kind(rejection),
@@ -122,6 +124,7 @@ fn kind(rejection: &Rejection) -> Kind {
         | Rejection::SwitchConflict(_)
         | Rejection::MoveConflict(_)
         | Rejection::NotAMirror
+        | Rejection::PermanentGroupsLimit(_)
         | Rejection::ShardNotInitialized { .. } => Kind::Conflict,
         Rejection::NodesLimit { .. }
         | Rejection::QueueFull(_)

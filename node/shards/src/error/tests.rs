@@ -83,6 +83,7 @@ fn conflict() -> Vec<Rejection> {
         Rejection::TopicNotDeleting(T),
         Rejection::PlacementChanged { shard: S, expected: before, current: now },
         Rejection::ShardNotInitialized(S),
+        Rejection::PermanentGroupsLimit(1),
     ]
 }
 

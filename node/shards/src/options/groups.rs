@@ -27,9 +27,13 @@ pub struct GroupOptions {
     /// Below 300, a kafka-python leader may assign before it has the topics' metadata. 0 ..=
     /// 60,000; default 300.
     pub first_wait_ms: u32,
-    /// Time after its last commit at which a group without members is deleted, with its offsets. At
-    /// least 1,000; default 604,800,000 (7 days).
+    /// Time after its last commit at which a group without members is deleted, with its offsets, if
+    /// Kafka clients have committed all of them. Other groups are permanent. At least 1,000;
+    /// default 604,800,000 (7 days).
     pub retention_ms: i64,
+    /// Maximum number of permanent groups in one shard: those with an offset from a gRPC client, a
+    /// reset or a link. Further groups cannot store such offsets. 1 ..= 1,000,000; default 25,000.
+    pub permanent_max: u32,
     /// Maximum number of consumer groups for which this node exports per-group metrics. Groups with
     /// members are preferred, then the most recently used. 0 ..= 10,000; default 100.
     pub gauges_max: usize,
@@ -46,6 +50,7 @@ impl Default for GroupOptions {
             held_max: 512,
             first_wait_ms: 300,
             retention_ms: 7 * 24 * 3_600_000,
+            permanent_max: 25_000,
             gauges_max: 100,
         }
     }
@@ -53,7 +58,7 @@ impl Default for GroupOptions {
 
 impl GroupOptions {
     /// Returns the name, value, minimum and maximum of each setting.
-    pub(super) fn ranges(&self) -> [(&'static str, u64, u64, u64); 9] {
+    pub(super) fn ranges(&self) -> [(&'static str, u64, u64, u64); 10] {
         const ANY: u64 = u64::MAX;
         let retention_ms = u64::try_from(self.retention_ms).unwrap_or(0);
         [
@@ -65,6 +70,7 @@ impl GroupOptions {
             ("groups.held_max", self.held_max as u64, 0, 10_000),
             ("groups.first_wait_ms", self.first_wait_ms.into(), 0, 60_000),
             ("groups.retention_ms", retention_ms, 1_000, ANY),
+            ("groups.permanent_max", self.permanent_max.into(), 1, 1_000_000),
             ("groups.gauges_max", self.gauges_max as u64, 0, 10_000),
         ]
     }

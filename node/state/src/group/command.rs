@@ -26,6 +26,11 @@ pub enum Command {
         /// The offsets to commit.
         #[n(2)]
         offsets: Vec<PartitionCommit>,
+        /// If set, the offsets are [permanent](super::CommittedOffset::is_permanent), and are
+        /// refused if this many other groups of the shard are permanent and this one is not.
+        /// Requires the level [`PERMANENT_GROUPS`](crate::level::FeatureLevel::PERMANENT_GROUPS).
+        #[n(3)]
+        permanent_max: Option<u32>,
     },
     /// Deletes the committed and pending offsets of at most [`OFFSETS_MAX`] partitions.
     #[n(2)]
@@ -50,8 +55,8 @@ pub enum Command {
         #[n(1)]
         version: u64,
     },
-    /// Deletes an unused group like [`Command::Delete`], unless it has pending offsets or a
-    /// checkpoint, or has committed since it was found unused.
+    /// Deletes an unused group like [`Command::Delete`], unless it has pending or permanent
+    /// offsets, or has committed since it was found unused.
     #[n(4)]
     Expire {
         /// The group's name.
@@ -77,6 +82,9 @@ pub enum Command {
         /// At most [`OFFSETS_MAX`] offsets. Their leader epochs are ignored.
         #[n(2)]
         offsets: Vec<PartitionCommit>,
+        /// As in [`Command::Commit`].
+        #[n(3)]
+        permanent_max: Option<u32>,
     },
 }
 

@@ -13,7 +13,8 @@ use kontiki_storage::{Error, Family, View};
 use minicbor::{Decode, Encode};
 
 use crate::apply::{ApplyError, Context};
-use crate::group::apply::{check_limits, store_commits, summary};
+use crate::group::apply::{check_limits, committed, store_commits, summary};
+use crate::group::permanent::{self, PermanentChange};
 use crate::group::{CommittedOffset, PartitionCommit, TopicPartition, VERSION};
 use crate::level::FeatureLevel;
 use crate::rejection::TransactionRejection;
@@ -56,6 +57,11 @@ pub struct StageOffsets {
     /// True for units of work, false for Kafka transactions.
     #[n(3)]
     pub exclusive: bool,
+    /// As in [`Command::Commit`](crate::group::Command::Commit). The limit is checked when the
+    /// offsets are staged, because their commit cannot be refused. Unfinished transactions can
+    /// therefore exceed it.
+    #[n(4)]
+    pub permanent_max: Option<u32>,
 }
 
 /// The row with a group's pending offsets in one partition. It is never stored empty.
@@ -74,7 +80,7 @@ struct PendingOffset {
     #[n(2)]
     metadata: String,
     #[cbor(n(3), with = "crate::codec::unset", has_nil)]
-    is_checkpoint: bool,
+    is_permanent: bool,
 }
 
 impl PendingRow {
@@ -101,21 +107,24 @@ impl PendingRow {
 /// these partitions.
 ///
 /// # Errors
-/// The group's version has changed, a partition is contended, or a committed offset is not the
-/// expected one. Nothing is stored then.
+/// The group's version has changed, the shard has too many permanent groups, a partition is
+/// contended, or a committed offset is not the expected one. Nothing is stored then.
 pub fn stage_offsets(
     space: Space,
     mut context: Context<'_>,
     id: TransactionId,
     stage: &StageOffsets,
 ) -> Result<(), ApplyError> {
-    let StageOffsets { group, version, offsets, exclusive } = stage;
+    let StageOffsets { group, version, offsets, exclusive, permanent_max } = stage;
     check_limits(group, offsets.len())?;
     let current = summary(context.view, context.batch, space, group)?;
     // Version 0 means that the group does not exist, so nothing would ever delete its offsets.
     if *version == 0 || current.version != *version {
         return Err(TransactionRejection::GroupChanged(group.clone()).into());
     }
+    let stores_offset = offsets.iter().any(|(commit, _)| commit.offset != PartitionCommit::NONE);
+    let limit = permanent_max.filter(|_| stores_offset);
+    permanent::check_limit(context.view, context.batch, (space, group.as_str()), &current, limit)?;
     let transactions_max = if *exclusive { 1 } else { PENDING_MAX };
     let (keys, mut rows) = (keys::OffsetKeys::new(space, group), BTreeMap::new());
     for (commit, expected) in offsets {
@@ -123,9 +132,10 @@ pub fn stage_offsets(
         let row_key = keys.pending(at.topic, at.partition);
         let mut row = PendingRow::load(space, &context, &row_key)?;
         let (offset, leader_epoch, metadata) = (*offset, *leader_epoch, metadata.clone());
-        // A unit of work commits as a member exactly if the group has members.
-        let is_checkpoint = *expected != Expected::Any && current.members == 0;
-        row.offsets.insert(id, PendingOffset { offset, leader_epoch, metadata, is_checkpoint });
+        // A projector's checkpoint, which is committed with an expected value and without a member,
+        // is permanent at every feature level. A unit commits as a member if the group has members.
+        let is_permanent = limit.is_some() || (*expected != Expected::Any && current.members == 0);
+        row.offsets.insert(id, PendingOffset { offset, leader_epoch, metadata, is_permanent });
         // Contention comes first: the other transaction may be about to commit the expected offset.
         if row.offsets.len() > transactions_max {
             let subject = format!("the offset of group {group:?} in partition {}", at.partition);
@@ -154,9 +164,7 @@ fn check_expected(
         Expected::Offset(offset) => Some(offset),
     };
     let row_key = keys.committed(at.topic, at.partition);
-    let row = overlay::get(context.view, context.batch, &row_key)?;
-    let committed = row.map(|row| CommittedOffset::decode(space.shard, &row)).transpose()?;
-    let current = committed.map(|committed| committed.offset);
+    let current = committed(context.view, context.batch, space, &row_key)?.map(|it| it.offset);
     if current == expected {
         return Ok(());
     }
@@ -190,9 +198,9 @@ pub fn finish_offsets(
             finished.push((at, row_key, row, pending));
         }
     }
-    let mut commits = Vec::new();
+    let (mut commits, mut change) = (Vec::new(), PermanentChange::None);
     for (at, row_key, row, pending) in finished {
-        let PendingOffset { offset, leader_epoch, metadata, is_checkpoint } = pending;
+        let PendingOffset { offset, leader_epoch, metadata, is_permanent } = pending;
         row.store(&mut context, row_key);
         if decision == Decision::Abort {
             continue;
@@ -200,19 +208,26 @@ pub fn finish_offsets(
         let row_key = keys.committed(at.topic, at.partition);
         if offset == PartitionCommit::NONE {
             context.batch.delete(Family::State, row_key);
+            change = PermanentChange::Removed;
         } else {
-            let committed = CommittedOffset {
+            let new = CommittedOffset {
                 offset,
                 leader_epoch,
                 metadata,
                 committed_ms: context.stamp.time_ms,
-                is_checkpoint,
+                is_permanent,
                 ..CommittedOffset::default()
             };
-            commits.push((row_key, committed));
+            commits.push((row_key, new));
         }
     }
-    store_commits(context.view, context.batch, space, level, commits)
+    let Context { view, batch, .. } = context;
+    let change = change.max(store_commits(view, batch, space, level, commits)?);
+    if change == PermanentChange::None {
+        return Ok(());
+    }
+    let head = summary(view, batch, space, group)?;
+    permanent::recount(view, batch, (space, group), level, head, change)
 }
 
 /// Returns the group with the most pending offsets in one partition, and their number.

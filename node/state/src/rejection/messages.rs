@@ -15,4 +15,5 @@ macro_rules! messages {
 
 pub(super) mod catalog;
 pub(super) mod command;
+pub(super) mod group;
 pub(super) mod partition;

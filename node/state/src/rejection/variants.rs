@@ -6,7 +6,7 @@
 use kontiki_storage::id::{NodeId, Offset, PartitionId, ProducerId, ReplicaId, ShardId, TopicId};
 use minicbor::{Decode, Encode};
 
-use super::messages::{catalog, command, partition};
+use super::messages::{catalog, command, group, partition};
 use super::queues::{QueueBytesExceeded, QueueFull, RedriveUnfinished, TransferOverlap};
 use super::reasons::{BatchFault, Policy, StoreOperation, TopicNameFault};
 use super::{AccessRejection, ExchangeRejection, NodeState, PlacementVersion};
@@ -15,7 +15,7 @@ use crate::level::{FeatureLevel, FeatureRange};
 use crate::settings::SettingName;
 
 /// The committed outcome of a rejected command. Codes 1 to 99 apply to any state machine, 100 to
-/// 199 to partitions, and 200 and above to the catalog.
+/// 199 to partitions, and most others to the catalog.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Encode, Decode)]
 pub enum Rejection {
     /// The command could not be decoded.
@@ -586,4 +586,8 @@ pub enum Rejection {
     #[error("{0}")]
     #[n(320)]
     Schema(#[n(0)] super::SchemaRejection),
+    /// The shard has reached this limit of consumer groups that never expire.
+    #[error(fmt = group::permanent_groups_limit)]
+    #[n(1116)]
+    PermanentGroupsLimit(#[n(0)] u32),
 }

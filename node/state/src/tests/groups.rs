@@ -1,6 +1,7 @@
 //! Tests of consumer group state in a data shard.
 
 mod pending;
+mod permanent;
 
 use kontiki_storage::id::{ShardId, TopicId};
 
@@ -35,7 +36,7 @@ fn commit(version: u64, offset: u64) -> Command {
         leader_epoch: Some(4),
         metadata,
     }];
-    Command::Commit { group: "billing".to_owned(), version, offsets }
+    Command::Commit { group: "billing".to_owned(), version, offsets, permanent_max: None }
 }
 
 fn ok(reply: Reply) -> Outcome {
@@ -65,6 +66,7 @@ fn commands_with_a_stale_version_change_nothing() {
         members: 1,
         protocol: "consumer".to_owned(),
         saved_ms: 1_000,
+        is_counted: false,
     };
     let found = read::group(&shard.rows, shard.space, "billing").expect("rows are readable");
     assert_eq!(found, Some((summary.clone(), vec![1, 2, 3].into())));
@@ -82,7 +84,7 @@ fn a_copy_replaces_neither_a_commit_nor_a_newer_copy() {
     shard.apply(save(0, 1, 0), &[]).expect("the group is new");
     let copy = |copied_ms, offset| {
         let Command::Commit { group, offsets, .. } = commit(1, offset) else { unreachable!() };
-        Command::Copy { group, copied_ms, offsets }
+        Command::Copy { group, copied_ms, offsets, permanent_max: None }
     };
     for (command, expected) in [
         (copy(50, 10), 10),

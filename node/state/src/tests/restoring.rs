@@ -450,7 +450,8 @@ fn groups_lose_their_members_and_keep_their_offsets() {
         leader_epoch: None,
         metadata: String::new(),
     }];
-    old.apply(group::Command::Commit { group: name.clone(), version: 1, offsets }, &[]).unwrap();
+    let (group, permanent_max) = (name.clone(), None);
+    old.apply(group::Command::Commit { group, version: 1, offsets, permanent_max }, &[]).unwrap();
     let mut fresh = Shard::new(1);
     fresh.stamp.time_ms = 9_000;
     let mut new = old.restored_in_era(fresh, false, era(9_000));

@@ -340,7 +340,13 @@ fn offset(partition: u32, offset: u64) -> Write {
     let (topic_partition, metadata) = (position(partition), String::new());
     let commit = PartitionCommit { topic_partition, offset, leader_epoch: Some(4), metadata };
     let offsets = vec![(commit, Expected::Any)];
-    Write::Offsets(StageOffsets { group: GROUP.to_owned(), version: 1, offsets, exclusive: true })
+    Write::Offsets(StageOffsets {
+        group: GROUP.to_owned(),
+        version: 1,
+        offsets,
+        exclusive: true,
+        permanent_max: None,
+    })
 }
 
 fn claim(name: &str) -> KeyClaim {

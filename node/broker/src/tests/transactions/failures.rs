@@ -41,7 +41,13 @@ async fn own_part(pipeline: &Pipeline) -> (Vec<Write>, Bytes) {
     let validated = services.groups.validate_transactional(&group, by, vec![offset()]).await;
     let validated = validated.unwrap();
     let offsets = validated.offsets.into_iter().map(|one| (one.unwrap(), Expected::None)).collect();
-    let stage = StageOffsets { group, version: validated.version, offsets, exclusive: true };
+    let stage = StageOffsets {
+        group,
+        version: validated.version,
+        offsets,
+        exclusive: true,
+        permanent_max: None,
+    };
     (vec![Write::Send(enqueue), Write::Offsets(stage)], payload)
 }
 

@@ -310,7 +310,8 @@ impl<'a> Planner<'a> {
         let validated = self.service.groups.validate_unit(&group, by, offsets).await?;
         let commits = validated.offsets.into_iter().collect::<Result<Vec<_>, Error>>()?;
         let offsets = commits.into_iter().zip(expected).collect();
-        let stage = StageOffsets { group, version: validated.version, offsets, exclusive: true };
+        let (version, permanent_max) = (validated.version, self.service.groups.permanent_max());
+        let stage = StageOffsets { group, version, offsets, exclusive: true, permanent_max };
         let content = Content::Encoded(Write::Offsets(stage), None);
         Ok((PlannedWrite { source, shard: validated.shard, content }, Summary::Offsets))
     }

@@ -40,7 +40,13 @@ fn entry(at: TopicPartition, offset: u64, expected: Expected) -> (PartitionCommi
 
 fn unit(offset: u64, expected: Expected) -> StageOffsets {
     let offsets = vec![entry(PARTITION, offset, expected)];
-    StageOffsets { group: "billing".to_owned(), version: 1, offsets, exclusive: true }
+    StageOffsets {
+        group: "billing".to_owned(),
+        version: 1,
+        offsets,
+        exclusive: true,
+        permanent_max: None,
+    }
 }
 
 fn kafka(offset: u64) -> StageOffsets {
@@ -116,7 +122,7 @@ fn an_unconditional_last_entry_keeps_the_condition_but_is_no_checkpoint() {
     finish(&mut shard, 1, Decision::Commit);
     shard.write();
     let all = read::all_committed(&shard.rows, shard.space, "billing").unwrap();
-    assert_eq!((all[0].1.offset, all[0].1.is_checkpoint), (20, false));
+    assert_eq!((all[0].1.offset, all[0].1.is_permanent), (20, false));
 }
 
 #[test]
