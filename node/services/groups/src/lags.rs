@@ -56,6 +56,9 @@ struct GroupLag {
     had_members: bool,
     /// Time of the group's last commit or membership change.
     used_ms: i64,
+    /// Whether the group has no members and was not used within the retention period. A permanent
+    /// group can stay so forever, while its lag grows.
+    is_abandoned: bool,
 }
 
 impl GroupLag {
@@ -143,16 +146,17 @@ fn fall_back(found: &mut LagsByGroup, previous: &LagsByGroup, interval: Duration
 }
 
 /// Selects at most `max` groups to export lag metrics for. Prefers groups with members and high
-/// lag, then empty groups with lag, then recently used ones.
+/// lag, then empty groups with lag, then recently used ones. Abandoned groups come last.
 fn select(found: LagsByGroup, max: usize) -> LagsByGroup {
     // Omit groups with unknown lag instead of reporting zero.
     let known = found.into_iter().filter(|(_, one)| !one.unknown);
     let (mut active, mut idle): (Vec<_>, Vec<_>) = known.partition(|(_, one)| one.has_members);
     active.sort_by_key(|(_, one)| Reverse(one.records));
-    idle.sort_by_key(|(_, one)| (one.records == 0, Reverse(one.used_ms)));
-    let idle_lagging = idle.iter().filter(|(_, one)| one.records > 0).count();
+    idle.sort_by_key(|(_, one)| (one.is_abandoned, one.records == 0, Reverse(one.used_ms)));
+    let is_lagging = |one: &GroupLag| one.records > 0 && !one.is_abandoned;
+    let idle_lagging = idle.iter().filter(|(_, one)| is_lagging(one)).count();
     active.truncate(max - idle_lagging.min(max / RESERVED_DIVISOR));
-    let may_have_crashed = |(_, one): &mut (_, GroupLag)| one.had_members && one.records > 0;
+    let may_have_crashed = |(_, one): &mut (_, GroupLag)| one.had_members && is_lagging(one);
     let crashed: Vec<_> =
         idle.extract_if(.., may_have_crashed).take(max / RESERVED_DIVISOR).collect();
     active.into_iter().chain(crashed).chain(idle).take(max).collect()
@@ -178,8 +182,16 @@ async fn collect_shard<'a>(
         };
         let (has_members, used_ms) = (head.members > 0, used_ms(&head, &committed));
         let (had_members, measured_at) = (head.epoch > 0, Some(Instant::now()));
-        let lag =
-            GroupLag { measured_at, has_members, had_members, used_ms, ..GroupLag::default() };
+        let idle_ms = groups.node.time_ms().saturating_sub(used_ms);
+        let is_abandoned = !has_members && idle_ms >= groups.node.options.groups.retention_ms;
+        let lag = GroupLag {
+            measured_at,
+            has_members,
+            had_members,
+            used_ms,
+            is_abandoned,
+            ..GroupLag::default()
+        };
         let mut named = groups.with_topic_names(committed);
         // Normally, lag covers only partitions with a committed offset: in the others, the group
         // may have skipped old records on purpose. If it has no commits at all or no members, count
@@ -318,6 +330,23 @@ mod tests {
             let exported =
                 selected(newer.chain([(name, GroupLag { had_members, ..lag })]).collect(), 100);
             assert_eq!((exported.len(), exported[0].as_str()), (100, "crashed"));
+        }
+    }
+
+    #[test]
+    fn abandoned_groups_take_only_the_metrics_that_no_other_group_needs() {
+        let abandoned = |number: u32| {
+            let (name, lag) = group(&format!("old{number}"), false, 1, 1_000);
+            (name, GroupLag { had_members: true, is_abandoned: true, ..lag })
+        };
+        for has_members in [false, true] {
+            let used = (0..10).map(|n| group(&format!("g{n}"), has_members, 9, 0));
+            let groups: Vec<_> = used.chain((0..100).map(abandoned)).collect();
+            for max in [10, 12] {
+                let exported = selected(groups.clone(), max);
+                let used = exported.iter().filter(|name| name.starts_with('g')).count();
+                assert_eq!((exported.len(), used), (max, 10));
+            }
         }
     }
 
