@@ -37,7 +37,8 @@ pub struct ResetArgs {
     /// duration ago (15m, 2h, 7d), or @MILLISECONDS since 1970
     #[arg(long, value_name = "WHERE", allow_hyphen_values = true, group = "where")]
     from: Option<Start>,
-    /// Shift the offsets forward by this many records, or backward if negative
+    /// Shift the offsets forward by this many records, or backward if negative. 0 commits the same
+    /// offsets again, with their metadata
     #[arg(long, value_name = "NUMBER", allow_hyphen_values = true, group = "where")]
     by: Option<i64>,
     /// Read the new offsets from a JSON file, as written by `group describe --output json`
@@ -59,14 +60,14 @@ type PartitionKey = (String, u32);
 /// Runs `kontiki group reset`.
 pub(super) async fn run(client: &Client, args: ResetArgs, json: bool) -> Result<(), CommandError> {
     let admin = client.admin();
-    let previous = match describe(&admin, &args.group).await {
+    let lags = match describe(&admin, &args.group).await {
         Ok(described) => described.offsets,
         // The group does not exist yet; the reset creates it.
         Err(error) if error.exit == 3 => Vec::new(),
         Err(error) => return Err(error),
     };
     let offset = |lag: &v1::GroupLag| ((lag.topic.clone(), lag.partition), committed(lag));
-    let previous: BTreeMap<PartitionKey, Option<u64>> = previous.iter().map(offset).collect();
+    let previous: BTreeMap<PartitionKey, Option<u64>> = lags.iter().map(offset).collect();
     let wanted = target_offsets(client, &args, &previous).await?;
     if wanted.is_empty() {
         return Err(CommandError::not_found(format!(
@@ -75,7 +76,7 @@ pub(super) async fn run(client: &Client, args: ResetArgs, json: bool) -> Result<
         )));
     }
     if !args.dry_run {
-        commit_offsets(&admin, &args.group, &wanted).await?;
+        commit_offsets(&admin, &args.group, &new_offsets(&wanted, lags, args.by)).await?;
     }
     if json {
         let partitions = wanted.iter().map(|((topic, partition), offset)| {
@@ -98,18 +99,29 @@ pub(super) async fn run(client: &Client, args: ResetArgs, json: bool) -> Result<
     Ok(())
 }
 
+/// Returns the offsets to commit. Metadata describes a position, so only a shift by 0 keeps it.
+fn new_offsets(
+    wanted: &BTreeMap<PartitionKey, u64>,
+    previous: Vec<v1::GroupLag>,
+    by: Option<i64>,
+) -> Vec<v1::GroupOffset> {
+    let kept = previous.into_iter().filter(|_| by == Some(0));
+    let metadata: BTreeMap<PartitionKey, String> =
+        kept.map(|lag| ((lag.topic, lag.partition), lag.metadata)).collect();
+    let offset = |(key, offset): (&PartitionKey, &u64)| v1::GroupOffset {
+        topic: key.0.clone(),
+        partition: key.1,
+        offset: *offset,
+        metadata: metadata.get(key).cloned().unwrap_or_default(),
+    };
+    wanted.iter().map(offset).collect()
+}
+
 async fn commit_offsets(
     admin: &Admin,
     group: &str,
-    wanted: &BTreeMap<PartitionKey, u64>,
+    offsets: &[v1::GroupOffset],
 ) -> Result<(), CommandError> {
-    let offset = |((topic, partition), offset): (&PartitionKey, &u64)| v1::GroupOffset {
-        topic: topic.clone(),
-        partition: *partition,
-        offset: *offset,
-        metadata: String::new(),
-    };
-    let offsets: Vec<v1::GroupOffset> = wanted.iter().map(offset).collect();
     for chunk in offsets.chunks(OFFSETS_MAX) {
         let (group, offsets, forget) = (group.to_owned(), chunk.to_vec(), Vec::new());
         let request = v1::ResetOffsetsRequest { group, offsets, forget };
@@ -275,6 +287,21 @@ fn parse_offsets(bytes: &[u8]) -> Result<BTreeMap<PartitionKey, Option<u64>>, St
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_shift_by_zero_keeps_the_metadata_of_each_offset() {
+        let lag = |partition: u32| v1::GroupLag {
+            topic: "t".to_owned(),
+            partition,
+            metadata: format!("m{partition}"),
+            ..Default::default()
+        };
+        let wanted = BTreeMap::from([0, 1].map(|partition| (("t".to_owned(), partition), 7)));
+        for (by, expected) in [(Some(0), ["m0", "m1"]), (Some(-1), ["", ""]), (None, ["", ""])] {
+            let offsets = new_offsets(&wanted, vec![lag(0), lag(1)], by);
+            assert_eq!(offsets.into_iter().map(|it| it.metadata).collect::<Vec<_>>(), expected);
+        }
+    }
 
     #[test]
     fn describe_output_is_a_valid_offsets_file() {
