@@ -74,9 +74,13 @@ impl Cluster {
     async fn raise(&self) -> Result<(), Error> {
         let (node, level) = (&self.0.shards, FeatureLevel::FLOOR);
         tracing::info!(%level, "raising the feature level");
-        let command = &match self.with_catalog(needs_sparing) {
-            true => partition::Command::RaiseSparing { level },
-            false => partition::Command::RaiseLevel { level },
+        let command = &if self.with_catalog(needs_sparing) {
+            // A shard spares messages only from the limits that it has. The old release may have
+            // stopped when only the catalog had a lowered one.
+            kontiki_topics::update_queue_settings(node).await?;
+            partition::Command::RaiseSparing { level }
+        } else {
+            partition::Command::RaiseLevel { level }
         };
         let raise = |shard| async move {
             let raised = raise_shard(node, shard, command.clone()).await;

@@ -57,6 +57,7 @@ pub use crate::create::{Locator, is_internal_topic};
 use crate::entity::Entity;
 pub use crate::list::TopicVisibility;
 use crate::metadata::PartitionInfo;
+pub use crate::reconcile::update_queue_settings;
 pub use crate::sizes::LocalTopicSize;
 
 /// Maximum number of Raft commands that a background task, such as retention, has in flight.
@@ -182,14 +183,6 @@ impl Topics {
         broker.register("drain_discarded_messages", help, self.drains.discarded.clone());
     }
 
-    /// Whether this node's replica shows a live partition with these settings or newer ones.
-    fn has_settings(&self, at: PartitionPlacement, version: u64) -> bool {
-        let Some(replica) = self.node.raft.shard(at.shard) else { return false };
-        let (view, space) = replica.view();
-        let state = partition::read::partition(view.as_ref(), space, at.partition);
-        state.ok().flatten().is_some_and(|it| it.is_live() && it.settings_version >= version)
-    }
-
     /// Proposes a command to each partition that may lack a version of the settings, with bounded
     /// concurrency. Stops at the first error.
     async fn propose_to_partitions(
@@ -204,7 +197,7 @@ impl Topics {
         let proposals = partitions.into_iter().map(|at| {
             let command = command(at);
             async move {
-                if self.has_settings(at, settings_version) {
+                if has_settings(&self.node, at, settings_version) {
                     return Ok(());
                 }
                 let proposals = self.node.propose_to_partition(at.shard, command, deadline).await;
@@ -216,6 +209,14 @@ impl Topics {
         while proposals.try_next().await?.is_some() {}
         Ok(())
     }
+}
+
+/// Whether this node's replica shows a live partition with these settings or newer ones.
+fn has_settings(node: &Node, at: PartitionPlacement, version: u64) -> bool {
+    let Some(replica) = node.raft.shard(at.shard) else { return false };
+    let (view, space) = replica.view();
+    let state = partition::read::partition(view.as_ref(), space, at.partition);
+    state.ok().flatten().is_some_and(|it| it.is_live() && it.settings_version >= version)
 }
 
 /// Fails if `topic` is a queue. `advice` names the equivalent queue operation.

@@ -9,19 +9,19 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::stream::{self, StreamExt as _};
+use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use kontiki_raft::Shard;
-use kontiki_state::catalog::{self, Catalog, CatalogVersion, FeatureLevel};
+use kontiki_state::catalog::{self, Catalog, CatalogVersion, FeatureLevel, PartitionPlacement};
 use kontiki_state::partition::{self, read};
 use kontiki_state::queue::QueueSettings;
 use kontiki_state::settings::Settings;
 use kontiki_storage::id::{PartitionId, ShardId, TopicId};
 use tokio::time::Instant;
 
-use kontiki_shards::{Error, Node, check_corruption, is_ready_leader};
+use kontiki_shards::{Error, Kind, Node, boxed, check_corruption, is_ready_leader};
 
 use crate::drain::{self, DrainStep, Drains};
-use crate::{CONCURRENT_PROPOSALS, cleanup};
+use crate::{CONCURRENT_PROPOSALS, cleanup, has_settings};
 
 /// Interval between full comparisons, which run even if no change was seen.
 const FULL_SCAN_INTERVAL: Duration = Duration::from_secs(300);
@@ -31,6 +31,46 @@ pub(crate) async fn run(node: &Arc<Node>, drains: &Drains) {
     loop {
         tokio::time::sleep(Duration::from_millis(node.options.timers.topics_check_ms)).await;
         reconciler.check(node, drains).await;
+    }
+}
+
+/// Sends the catalog's settings to each queue that may lack them, on all shards. Unlike the
+/// reconciler, this raises no shard, and creates no partition, because that would raise its shard.
+///
+/// # Errors
+/// A shard is unavailable.
+#[boxed]
+pub async fn update_queue_settings(node: &Arc<Node>) -> Result<(), Error> {
+    let queues = node.catalog.read(|catalog| {
+        let queues = catalog.active_topics().filter(|topic| topic.queue.is_some());
+        Vec::from_iter(queues.flat_map(|queue| {
+            queue.partitions.iter().map(move |at| (queue.topic, *at, queue.settings_version))
+        }))
+    });
+    let updates = queues.into_iter().map(|(id, at, version)| update_queue(node, id, at, version));
+    let mut updates = stream::iter(updates).buffer_unordered(CONCURRENT_PROPOSALS);
+    while updates.try_next().await?.is_some() {}
+    Ok(())
+}
+
+async fn update_queue(
+    node: &Arc<Node>,
+    topic: TopicId,
+    at: PartitionPlacement,
+    settings_version: u64,
+) -> Result<(), Error> {
+    if has_settings(node, at, settings_version) {
+        return Ok(());
+    }
+    let Some((settings, queue)) = settings(node, topic, settings_version) else { return Ok(()) };
+    let PartitionPlacement { partition, shard } = at;
+    let command =
+        partition::Command::UpdateSettings { partition, settings, settings_version, queue };
+    match node.call_partitions_default(shard, command).await {
+        // A missing partition has no messages, and a retry would not change the other refusals.
+        Err(error) if matches!(error.kind, Kind::NotFound | Kind::Invalid) => Ok(()),
+        Err(error) if !error.is_restoring() => Err(error.about(format_args!("shard {shard}"))),
+        Ok(_) | Err(_) => Ok(()),
     }
 }
 
