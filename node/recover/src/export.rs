@@ -21,22 +21,12 @@ pub(crate) async fn export(
 ) -> Result<CreatedBackup, Error> {
     let backup_id: [u8; 16] = kontiki_encryption::random();
     let shards = 0..=cluster.shard_count();
-    // A shard can reach a level before this copy of the catalog has.
-    let states = shards.clone().filter_map(|shard| cluster.state(ShardId(shard)));
-    let stored = states.filter_map(|state| state.machine.feature_level()).max().unwrap_or_default();
-    // Repairs can leave rows that the directories' own level lacks, such as gaps in a log. At the
-    // floor, a restore would not spare the oldest data from limits that were lowered earlier.
-    let level = if stored.needs_sparing() {
-        FeatureLevel::SPARING_RAISES
-    } else {
-        stored.max(FeatureLevel::FLOOR)
-    };
     let header = BeginBackupResponse {
         backup_id: Bytes::copy_from_slice(&backup_id),
         cluster_id: directories.cluster_id.clone(),
         // With the current time, `restore` selects this backup and not an earlier attempt.
         time_ms: clock::now_ms(),
-        feature_level: level.0,
+        feature_level: feature_level(cluster).0,
         version: env!("CARGO_PKG_VERSION").to_owned(),
         paused_ms: 0,
         shards: shards.map(|shard| BackupShard { shard, node_id: 0 }).collect(),
@@ -49,6 +39,18 @@ pub(crate) async fn export(
             .flat_map(move |state| state.rows().map(move |row| backup_row(directories, state, row)))
     };
     kontiki_archive::assemble(target, &header, rows_of).await
+}
+
+/// Returns the level that a cluster needs to restore the backup.
+pub(crate) fn feature_level(cluster: &ClusterState) -> FeatureLevel {
+    // A shard can reach a level before or after this copy of the catalog and the other shards.
+    let states = (0..=cluster.shard_count()).filter_map(|shard| cluster.state(ShardId(shard)));
+    let levels = states.filter_map(|state| match state.needs_sparing() {
+        true => Some(FeatureLevel::SPARING_RAISES),
+        false => state.machine.feature_level(),
+    });
+    // Repairs can leave rows that the directories' own level lacks, such as gaps in a log.
+    levels.fold(FeatureLevel::FLOOR, FeatureLevel::max)
 }
 
 fn backup_row(

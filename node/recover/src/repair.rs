@@ -7,7 +7,7 @@
 //! * `topics`: a catalog that is older or newer than the data shards, or lost
 //! * `transactions`: parts that their coordinator does not know
 //! * `lost`: batches without an intact copy
-//! * `partitions`: partitions that their shard lacks
+//! * `partitions`: partitions and settings that their shard lacks
 //! * `positions`: offsets and transfer sequences that are ahead of the shard that they refer to
 
 mod lost;
@@ -91,6 +91,7 @@ impl ClusterState {
             lost::skip_batches(state, &mut lost)?;
         }
         positions::stop_share_partitions(self, notes)?;
+        partitions::update_old_queues(self, notes)?;
         partitions::create_missing(self, notes)?;
         positions::rewind_offsets(self, &adopted, notes)?;
         positions::rewind_transfers(self, notes)?;

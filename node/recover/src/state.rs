@@ -122,6 +122,12 @@ impl ShardState {
         self.machine.partitions().into_iter().flat_map(|partitions| partitions.iter())
     }
 
+    /// Whether the shard is so old that only a sparing raise keeps all its queued messages.
+    pub fn needs_sparing(&self) -> bool {
+        self.machine.feature_level().is_some_and(FeatureLevel::needs_sparing)
+            && self.machine.queues().is_some_and(|it| it.iter().any(|(_, it)| it.unsettled > 0))
+    }
+
     /// Opens a partition's copy, or reduces it to a marker. A shard whose feature level predates
     /// moves refuses this, but then its copy is an ordinary live partition.
     pub fn finish_move(&mut self, id: PartitionId, number: u64, keeps: bool) -> Result<(), Error> {

@@ -4,20 +4,21 @@ use std::time::Duration;
 
 use kontiki_cluster::backup::Standby;
 use kontiki_records::{Compression, Producer};
+use kontiki_state::catalog::{FeatureLevel, FeatureRange};
 use kontiki_state::era::Era;
-use kontiki_state::restore::{NewEra, RestoreCommand};
+use kontiki_state::restore::{BackupId, NewEra, RestoreCommand};
 use kontiki_state::settings::Overrides;
 use kontiki_storage::id::ShardId;
 use kontiki_storage::memory::Disk;
 
 use super::backups::back_up;
-use super::node::{BEGIN_MS, TestNode, eventually, node, node_at, record};
+use super::node::{BEGIN_MS, TestNode, eventually, node, node_at, node_of_release, record};
 use crate::groups::coordinator::Committer;
 use crate::groups::offsets::Offset;
 use crate::metadata::TopicSelector;
 use crate::produce::{Acks, Data, PartitionRecords, RecordSet, Request};
 use crate::queues::{Action, Settle};
-use crate::{Code, Error, Kind, Routing};
+use crate::{Code, Error, Kind, Options, Routing};
 
 async fn old_and_new() -> (TestNode, TestNode) {
     let old = node().await;
@@ -80,6 +81,31 @@ async fn neither_an_unfinished_restore_nor_a_standby_passes_for_an_empty_cluster
     standby.session.follow_backup(contents.backup, next, contents.feature_level).await.unwrap();
     assert_refuses_clients(&standby, "standby", "link promote").await;
     assert_eq!(standby.broker.warning(), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_standby_follows_the_oldest_backups_only_if_its_promotion_spares_their_messages() {
+    let (floor, newest) = (FeatureLevel::FLOOR, FeatureLevel::NEWEST);
+    for (newest, backup_level, follows) in [(floor, 2, false), (floor, 3, true), (newest, 2, true)]
+    {
+        let features = FeatureRange { newest, ..FeatureRange::THIS_RELEASE };
+        let standby = Box::pin(node_of_release(features, Disk::new(), Options::default())).await;
+        eventually("the node is ready", || standby.broker.is_ready().is_ok()).await;
+        let next = Standby {
+            primary: "primary".to_owned(),
+            time_ms: BEGIN_MS,
+            shard_count: standby.broker.with_catalog(|it| it.cluster().unwrap().shard_count),
+            base: None,
+            behind_ms_max: 0,
+            complete_ms: None,
+        };
+        let followed = standby.session.follow_backup(BackupId([1; 16]), next, backup_level).await;
+        assert_eq!(standby.broker.with_catalog(|it| it.standby().is_some()), follows);
+        match followed {
+            Ok(_) => assert!(follows),
+            Err(error) => assert!(error.detail.contains("raise-feature-level"), "{error}"),
+        }
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,5 +1,5 @@
-//! Creates the partitions that only the catalog has, because their shard is older or lost.
-//! The restored cluster would create them too, but refuse their first requests meanwhile.
+//! Gives a shard the partitions and settings that only the catalog has, because the shard is older
+//! or lost.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -14,6 +14,36 @@ use super::ClusterState;
 use crate::Error;
 use crate::state::ShardState;
 
+/// Completes the changes of queues on the shards that need a sparing raise. The restored cluster
+/// would do so only after that raise, when a lowered limit drops stored messages.
+pub(super) fn update_old_queues(
+    cluster: &mut ClusterState,
+    notes: &mut Vec<String>,
+) -> Result<(), Error> {
+    let catalog = cluster.catalog.machine.catalog().expect("shard 0 runs the catalog");
+    for state in cluster.shards.values_mut().filter(|state| state.needs_sparing()) {
+        let queues = state.partitions().filter(|(_, it)| it.is_live() && it.kind.is_queue());
+        let outdated = queues.filter_map(|(partition, stored)| {
+            let topic = catalog.topic(stored.topic).filter(|topic| topic.is_active())?;
+            (topic.settings_version > stored.settings_version).then_some((partition, topic))
+        });
+        let outdated: Vec<(PartitionId, &Topic)> = outdated.collect();
+        for (partition, topic) in outdated {
+            let update = Command::UpdateSettings {
+                partition,
+                settings: topic.settings(),
+                settings_version: topic.settings_version,
+                queue: topic.queue.as_deref().cloned().map(QueueSettings::for_shard),
+            };
+            if let Some(reason) = try_execute(state, update)? {
+                notes.push(format!("failed to update the settings of {:?}: {reason}", topic.name));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The restored cluster would create these partitions too, but refuse their first requests.
 pub(super) fn create_missing(
     cluster: &mut ClusterState,
     notes: &mut Vec<String>,
@@ -39,6 +69,8 @@ pub(super) fn create_missing(
         state.write(batch)?;
         state.reload()?;
         state.stamp.time_ms = state.stamp.time_ms.max(cluster.catalog.stamp.time_ms);
+        // With a level, the command raises the shard, and may not spare its messages.
+        let level = cluster.catalog.machine.feature_level().filter(|_| !state.needs_sparing());
         for (partition, topic) in partitions {
             let create = Command::CreatePartition {
                 partition,
@@ -46,16 +78,21 @@ pub(super) fn create_missing(
                 settings: topic.settings(),
                 settings_version: topic.settings_version,
                 queue: topic.queue.as_deref().cloned().map(QueueSettings::for_shard),
-                level: cluster.catalog.machine.feature_level(),
+                level,
             };
-            let reason = match state.execute(create) {
-                Ok(Ok(_)) => continue,
-                Ok(Err(rejection)) => rejection.to_string(),
-                Err(error) if error.is_damage() => error.to_string(),
-                Err(error) => return Err(error),
-            };
-            notes.push(format!("failed to create a partition of {:?}: {reason}", topic.name));
+            if let Some(reason) = try_execute(state, create)? {
+                notes.push(format!("failed to create a partition of {:?}: {reason}", topic.name));
+            }
         }
     }
     Ok(())
+}
+
+/// Returns the reason if the command is rejected or finds damaged rows.
+fn try_execute(state: &mut ShardState, command: Command) -> Result<Option<String>, Error> {
+    match state.execute(command) {
+        Ok(outcome) => Ok(outcome.err().map(|rejection| rejection.to_string())),
+        Err(error) if error.is_damage() => Ok(Some(error.to_string())),
+        Err(error) => Err(error),
+    }
 }

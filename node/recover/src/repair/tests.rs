@@ -1,6 +1,7 @@
 //! Tests of the repairs, on state machines that stop at different points.
 
 mod moves;
+mod sparing;
 
 use bytes::Bytes;
 use kontiki_state::catalog::{self, CreateTopic, FeatureLevel, Feed, SharePartition, Topic};

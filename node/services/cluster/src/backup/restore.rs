@@ -34,6 +34,12 @@ pub struct BackupContents {
     pub feature_level: u32,
 }
 
+/// Returns the level that a cluster needs for a backup. Restored shards are raised to the cluster's
+/// level, and a raise to the floor would apply lowered limits to the messages of the oldest ones.
+pub(super) fn required_level(backup: FeatureLevel) -> FeatureLevel {
+    if backup.needs_sparing() { FeatureLevel::SPARING_RAISES } else { backup }
+}
+
 /// Returns the restored users that may have lost a password, and are not marked yet. If an
 /// interrupted call has finished the catalog, the backup's rows are gone, and all are in doubt.
 fn unmarked_users(catalog: &Catalog) -> Vec<String> {
@@ -82,10 +88,8 @@ impl Backups {
                 cluster.shard_count
             ));
         }
-        let level = FeatureLevel(feature_level);
-        let required_level =
-            if level.needs_sparing() { FeatureLevel::SPARING_RAISES } else { level };
-        if let Err(error) = cluster.feature_level.require(required_level, "restoring this backup") {
+        let level = required_level(FeatureLevel(feature_level));
+        if let Err(error) = cluster.feature_level.require(level, "restoring this backup") {
             return conflict(error.to_string());
         }
         // Start the restore in the catalog first, so that clients can no longer create topics or

@@ -14,7 +14,7 @@ use kontiki_state::catalog::{FeatureLevel, SHARDS_MAX};
 use kontiki_state::restore::{BackupId, Progress, RestoreCommand, RestoreStatus, Standby};
 use kontiki_storage::id::ShardId;
 
-use super::restore::checked_rows;
+use super::restore::{checked_rows, required_level};
 use crate::backup::Backups;
 
 /// Maximum length of a primary's cluster id.
@@ -49,7 +49,8 @@ impl Backups {
         }
         self.describe_standby().await?;
         // Checked before anything changes, so that the previous backup can still be promoted.
-        self.node.require_level(FeatureLevel(feature_level), "the primary's backup")?;
+        let level = required_level(FeatureLevel(feature_level));
+        self.node.require_level(level, "the primary's backup")?;
         let own_id = self.node.catalog.read(|it| it.cluster().map(|it| it.cluster_id.clone()));
         if own_id.is_some_and(|id| id == standby.primary) {
             let detail = "a cluster cannot be its own standby: check the addresses".to_owned();
