@@ -1,8 +1,9 @@
-//! Moves leaderships: away from this node while it is [unfit](crate::fitness), and back to the
-//! preferred nodes.
+//! Moves leaderships: away from this node while it is [unfit](crate::fitness) or waits for the
+//! [floor](crate::upgrade), and back to the preferred nodes.
 
 use std::time::Duration;
 
+use kontiki_proto::node::Fitness;
 use kontiki_raft::{Shard, Status};
 use kontiki_shards::boxed;
 use kontiki_state::catalog::plan;
@@ -17,10 +18,21 @@ use super::peers::PeerTracker;
 const BATCHED_LAG_MAX: u64 = 16;
 
 impl Cluster {
+    /// Returns this node's fitness as its peers should see it. Below the floor, it refuses reads,
+    /// so it must get no leaderships. Release 0.3.0 serves there, and also knows this flag.
+    pub(crate) fn advertised_fitness(&self) -> Fitness {
+        let mut fitness = self.fitness_report();
+        fitness.in_minority |= !self.0.shards.catalog.is_at_floor();
+        fitness
+    }
+
     /// Transfers each leadership for which a voter on a fitter node has caught up. Returns whether
     /// there was one.
     pub(super) async fn hand_over_leaderships(&self) -> bool {
-        let (own, mut has_moved) = (self.rank(self.0.node), false);
+        // Below the floor, the peers have this rank too unless they serve, so nothing moves while
+        // all nodes wait.
+        let best = if self.0.shards.catalog.is_at_floor() { Rank::Fit } else { Rank::InMinority };
+        let (own, mut has_moved) = (self.rank(self.0.node).max(best), false);
         // A stalled disk can block openraft, so Raft's layer withdraws such replicas itself.
         if own == Rank::Fit || self.0.raft.is_disk_stalled() {
             return false;

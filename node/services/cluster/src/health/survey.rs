@@ -235,7 +235,7 @@ impl Cluster {
             unreachable_nodes: unreachable.map(|node| node.0).collect(),
             waiting_moves,
             shortages,
-            fitness: Some(self.fitness_report()),
+            fitness: Some(self.advertised_fitness()),
             keyless_issuers: self.0.health.issuers().1,
             unenforced_rules: self.0.health.unenforced_rules.get().map_or(0, |it| it() as u64),
         }
