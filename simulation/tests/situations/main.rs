@@ -7,7 +7,9 @@ mod cut_links;
 mod expiry;
 mod gate;
 mod lost_quorum;
+mod redrive_times;
 mod setup;
+mod topic_deduplication;
 mod withdrawn_credit;
 
 use std::time::Duration;
