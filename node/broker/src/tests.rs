@@ -68,6 +68,7 @@ mod moves;
 mod moves_services;
 mod names;
 mod node;
+mod old_data;
 mod parking;
 mod pending_offsets;
 mod publishing;

@@ -262,6 +262,10 @@ async fn a_restored_user_stays_local_without_its_password() {
         let login = Credentials::Password { name: "ops", password };
         assert!(authenticator(&new).authenticate(login, None).await.is_err());
     }
+    eventually("health warns", || {
+        new.broker.overview().problems.iter().any(|it| it.kind.name() == "users_in_doubt")
+    })
+    .await;
 }
 
 #[tokio::test(start_paused = true)]

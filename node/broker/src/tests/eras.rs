@@ -4,14 +4,16 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use kontiki_state::queue::QueueSettings;
 use kontiki_storage::memory::Disk;
 use tokio::time::sleep;
 
 use super::backups::{StoredBackup, back_up};
 use super::failures::headers;
 use super::node::{BEGIN_MS, TestNode, node, node_at};
-use crate::Code;
+use super::old_data::OldNode;
 use crate::queues::{Action, Message, Receive, Redrive, Settle, sequence_of};
+use crate::{Code, FeatureLevel};
 
 const FIRST_ID: &str = "kontiki.dlq.message-id";
 
@@ -173,4 +175,20 @@ async fn webhook_ids_differ_between_clusters_and_survive_restores() {
     let seen = headers(&west.receive_one("dead").await);
     assert_eq!(seen[FIRST_ID], seen["kontiki.dlq.original-id"], "only links get qualified ids");
     assert!(!seen.contains_key("kontiki.dlq.qualified"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn messages_from_before_an_upgrade_keep_their_webhook_ids() {
+    // The last level without qualified ids.
+    let old = OldNode::at(FeatureLevel(10)).await;
+    old.create_queue("dead", QueueSettings::default(), &[]).await;
+    let jobs = QueueSettings { dead_letter: Some("dead".to_owned()), ..QueueSettings::default() };
+    old.create_queue("jobs", jobs, &["1", "2"]).await;
+
+    let node = old.upgrade().await;
+    node.send_one("jobs", vec![3]).await;
+    let ids = [post(&node).await, post(&node).await, post(&node).await];
+    assert_eq!(ids[..2], ["2-0", "2-1"]);
+    assert!(ids[2].starts_with("2-2_"), "{ids:?}");
+    assert_eq!(post_again(&node, 3, &[]).await, ids);
 }

@@ -192,3 +192,14 @@ fn track_ms_has_bounds_and_a_feature_level() {
     assert!(created(7).is_err() && created(8).is_ok());
     assert_eq!(crate::codec::decode(1, &crate::codec::encode(1, &of(1_000))), Ok(of(1_000)));
 }
+
+#[test]
+fn schema_subject_needs_its_feature_level_in_queues_and_topics() {
+    let subject = || Some("s".to_owned());
+    let queue = QueueSettings { schema_subject: subject(), ..QueueSettings::default() };
+    let topic = crate::settings::Overrides { schema_subject: subject(), ..Default::default() };
+    for (level, is_allowed) in [(FeatureLevel(7), false), (FeatureLevel::SCHEMAS, true)] {
+        assert_eq!(queue.check_level(level).is_ok(), is_allowed);
+        assert_eq!(topic.check_level(level).is_ok(), is_allowed);
+    }
+}

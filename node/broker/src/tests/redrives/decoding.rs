@@ -1,5 +1,8 @@
 //! The filters of scans, summaries and redrives decode the same messages.
 
+use kontiki_state::filter::FilterText;
+use kontiki_state::queue::{Command, RedriveSpec, Reply};
+
 use super::*;
 use crate::Session;
 use crate::inspection::QueueScan;
@@ -51,4 +54,27 @@ async fn queue_filters_decode_only_with_subjects_that_the_user_may_read() {
             assert_eq!(selected(&node, &user, filter).await, [count; 3], "{rule}: {filter}");
         }
     }
+}
+
+/// Earlier releases stored no user with a redrive, so nobody's right to read the schemas is known.
+#[tokio::test(start_paused = true)]
+async fn a_stored_redrive_without_a_user_decodes_nothing() {
+    let node = node().await;
+    send_jobs(&node).await;
+    node.send("dead", vec![message(r#"{"total":120}"#)]).await;
+    assert_eq!(selected(&node, &node.session, FIELD).await, [2; 3]);
+
+    let core = node.broker.node();
+    let dead = core.catalog.locate("dead", 0).unwrap();
+    let spec = RedriveSpec {
+        target: Some("jobs".to_owned()),
+        filter: Some(FilterText { language: Language::Cel, text: FIELD.to_owned() }),
+        ..RedriveSpec::default()
+    };
+    let start = Command::StartRedrive { queue: dead.partition, spec };
+    let reply = core.call_queue(dead.shard, start, Vec::new(), core.default_deadline()).await;
+    let Ok(Reply::Redriving { redrive: number, .. }) = reply else { panic!("{reply:?}") };
+    let task = node.wait_redrive(number).await;
+    assert_eq!((task.status, task.progress.moved), (Status::Completed, 1));
+    assert_eq!(node.take_one("jobs").await, r#"{"total":120}"#);
 }

@@ -1,6 +1,10 @@
 //! A redrive waits for room in its target.
 
+use kontiki_state::queue::{Command, Overflow, QueueSettings, RedriveSpec};
+
 use super::*;
+use crate::FeatureLevel;
+use crate::tests::old_data::OldNode;
 
 /// Starts to redrive `count` messages to a queue that drops its head, and has room for two.
 async fn start_into_short_queue(node: &TestNode, count: u32) {
@@ -39,6 +43,25 @@ async fn a_redrive_waits_for_room_across_a_crash() {
     eventually("the node is ready", || node.broker.is_ready().is_ok()).await;
     expect_waiting(&node).await;
     expect_all(&node, 20).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_redrive_from_before_an_upgrade_drops_nothing() {
+    // The last level at which a redrive completes while its messages are on their way.
+    let old = OldNode::at(FeatureLevel(8)).await;
+    let jobs = QueueSettings { length_max: 3, overflow: Overflow::DropHead, ..Default::default() };
+    old.create_queue("jobs", jobs, &["0"]).await;
+    let bodies = ["1", "2", "3", "4", "5", "6"];
+    let dead = old.create_queue("dead", QueueSettings::default(), &bodies).await;
+    let spec = RedriveSpec { target: Some("jobs".to_owned()), ..RedriveSpec::default() };
+    let start = Command::StartRedrive { queue: dead.partition, spec };
+    old.apply(dead.shard, start.into(), Vec::new()).await;
+
+    let node = old.upgrade().await;
+    node.until("dead", |dead| dead.moving == 4).await;
+    let next = node.run_redrive(redrive()).await;
+    assert_eq!((next.status, next.progress.stranded), (Status::Completed, 0), "they will arrive");
+    expect_all(&node, 6).await;
 }
 
 #[tokio::test(start_paused = true)]
