@@ -106,7 +106,7 @@ impl SyncMarkers {
 }
 
 /// An invalid encryption header is corruption, because it hides all of the file's markers.
-fn failed(path: &Path) -> impl Fn(io::Error) -> Error {
+pub fn failed(path: &Path) -> impl Fn(io::Error) -> Error {
     move |error| {
         if error.kind() == ErrorKind::InvalidData {
             return Error::corrupt(path.display().to_string(), error.to_string());
@@ -115,9 +115,13 @@ fn failed(path: &Path) -> impl Fn(io::Error) -> Error {
     }
 }
 
-/// Passes each block of a WAL file to `visit`, and patches the first invalid record type in it.
-pub fn patch_log(path: &Path, key: Option<&Key>, mut visit: impl FnMut(&[u8])) -> io::Result<()> {
-    let log = &OpenOptions::new().read(true).write(true).open(path)?;
+/// Passes each decrypted block of a newly opened WAL file to `visit`, with the file's cipher and
+/// the block's offset.
+pub fn read_blocks(
+    log: &File,
+    key: Option<&Key>,
+    mut visit: impl FnMut(&FileCipher, u64, &[u8]) -> io::Result<()>,
+) -> io::Result<()> {
     let cipher = FileCipher::read(log, key)?;
     let mut block = Vec::with_capacity(LOG_BLOCK_BYTES);
     for offset in (encryption::header_bytes(key)..).step_by(LOG_BLOCK_BYTES) {
@@ -126,28 +130,54 @@ pub fn patch_log(path: &Path, key: Option<&Key>, mut visit: impl FnMut(&[u8])) -
             break;
         }
         cipher.apply(offset, &mut block);
-        visit(&block);
-        if let Some(at) = invalid_type(&block) {
-            // Overwrite the invalid record type with a valid one, so that RocksDB finds a bad
-            // checksum and stops here. With an invalid type, it could skip the rest of the
-            // block or loop forever. In an encrypted file, this is the only reuse of a keystream:
-            // it can reveal one byte of a write that was lost.
-            let (mut kind, at) = ([*RECORD_TYPES.start()], offset + at as u64);
-            cipher.apply(at, &mut kind);
-            log.write_all_at(&kind, at)?;
-        }
+        visit(&cipher, offset, &block)?;
     }
     Ok(())
 }
 
-/// Returns the position of the first invalid record type in a WAL block, if any.
-fn invalid_type(block: &[u8]) -> Option<usize> {
-    let mut at = 0;
-    loop {
-        let [.., low, high, kind] = *block.get(at..)?.first_chunk::<LOG_HEADER_BYTES>()?;
-        if !RECORD_TYPES.contains(&kind) {
-            return Some(at + LOG_HEADER_BYTES - 1);
-        }
-        at += LOG_HEADER_BYTES + usize::from(u16::from_le_bytes([low, high]));
+/// Passes each block of a WAL file to `visit`, and patches the first invalid record type in it.
+pub fn patch_log(path: &Path, key: Option<&Key>, mut visit: impl FnMut(&[u8])) -> io::Result<()> {
+    let log = OpenOptions::new().read(true).write(true).open(path)?;
+    read_blocks(&log, key, |cipher, offset, block| {
+        visit(block);
+        let Some(invalid) = fragments(block).find(|it| !RECORD_TYPES.contains(&it.kind)) else {
+            return Ok(());
+        };
+        // Overwrite the invalid record type with a valid one, so that RocksDB finds a bad
+        // checksum and stops here. With an invalid type, it could skip the rest of the
+        // block or loop forever. In an encrypted file, this is the only reuse of a keystream:
+        // it can reveal one byte of a write that was lost.
+        let (mut kind, at) = ([*RECORD_TYPES.start()], offset + invalid.kind_at as u64);
+        cipher.apply(at, &mut kind);
+        log.write_all_at(&kind, at)
+    })
+}
+
+/// The part of a WAL record that lies in one block.
+pub struct Fragment<'a> {
+    /// The record type.
+    kind: u8,
+    /// The position of the record type in the block.
+    kind_at: usize,
+    pub data: &'a [u8],
+}
+
+impl Fragment<'_> {
+    /// Whether this is a full record, or the first fragment of one.
+    pub fn is_first(&self) -> bool {
+        matches!(self.kind, 1 | 2)
     }
+}
+
+/// Returns the fragments in a WAL block, without verifying them.
+pub fn fragments(block: &[u8]) -> impl Iterator<Item = Fragment<'_>> {
+    let mut at: usize = 0;
+    std::iter::from_fn(move || {
+        let (header, rest) = block.get(at..)?.split_first_chunk::<LOG_HEADER_BYTES>()?;
+        let [.., low, high, kind] = *header;
+        let length = usize::from(u16::from_le_bytes([low, high]));
+        let kind_at = at + LOG_HEADER_BYTES - 1;
+        at += LOG_HEADER_BYTES + length;
+        Some(Fragment { kind, kind_at, data: rest.get(..length).unwrap_or(rest) })
+    })
 }

@@ -170,9 +170,9 @@ fn padding_reveals_no_keystream() {
     put(&engine, 1);
     sync(&engine);
     let dir = crash_image(&running, &root.path().join("image"));
-    let options = crate::tuning::database(&test_options(), Some(&key));
-    crate::continuity::enforce(&dir, Some(&key), &options).unwrap();
-    let padded = fs::read(dir.join(older.file_name().unwrap())).unwrap();
+    let copy = dir.join(older.file_name().unwrap());
+    crate::continuity::append_torn_header(&copy, Some(&key)).unwrap();
+    let padded = fs::read(copy).unwrap();
     let padding = &padded[fs::read(older).unwrap().len()..];
     assert!(padding.len() > 30_000 && padding.iter().filter(|byte| **byte != 0).count() <= 1);
     assert_eq!(count_rows(&dir, &key).unwrap(), 2);

@@ -223,6 +223,33 @@ fn recovery_stops_at_a_gap_between_wal_files() {
 }
 
 #[test]
+fn rocksdb_finds_no_corruption_in_wal_files_without_a_gap() {
+    // The last batch of the first file begins this many bytes before the end of a block. With 7
+    // or 12, its header is not complete in that block.
+    for left in [0, 3, 7, 12, 100, 5_000] {
+        let (dir, key) = (tempfile::tempdir().unwrap(), test_key());
+        let engine = open_engine(dir.path(), test_options()).unwrap();
+        let (mut filler, overhead) = (WriteBatch::new(), 7 + 12 + 7 + 30);
+        filler.put(Family::Log, vec![0], vec![1; LOG_BLOCK_BYTES - overhead - left]);
+        engine.write(filler).unwrap();
+        for n in 0..3 {
+            put(&engine, n);
+            // The state rows keep all WAL files in use.
+            flush(&engine, Family::Log);
+        }
+        drop(engine);
+        assert!(crate::wal::files(dir.path()).count() >= 3);
+
+        let mut options = crate::tuning::database(&test_options(), key.as_ref());
+        crate::continuity::enforce(dir.path(), key.as_ref(), &options).unwrap();
+        // This mode fails wherever the store's own mode logs corruption.
+        options.set_wal_recovery_mode(rocksdb::DBRecoveryMode::AbsoluteConsistency);
+        let opened = rocksdb::DB::open_cf(&options, dir.path(), Family::ALL.map(Family::name));
+        assert_eq!(opened.err().map(|error| error.to_string()), None, "{left} bytes left");
+    }
+}
+
+#[test]
 fn a_corrupt_manifest_or_current_file_is_detected() {
     let fixture = CrashFixture::new(0);
     Family::ALL.into_iter().for_each(|family| flush(&fixture.engine, family));
