@@ -168,6 +168,16 @@ def test_a_node_partitions_by_key_as_kafka_does(channel, client, name):
         assert raised.value.code() == code
 
 
+def test_too_many_batches_by_key_advise_fewer_records(channel, client, name):
+    client.create_topic(name, partitions=12)
+    # These keys have different partitions, so each entry becomes two batches.
+    entry = {"topic": name, "records_by_key": {"records": [{"key": b"foobar"}, {"key": b"21"}]}}
+    with pytest.raises(grpc.RpcError, match=r"is 1026, .* send at most 1,024 records"):
+        produce(channel, *[entry] * 513)
+    with pytest.raises(grpc.RpcError, match=r"is 4098, .* send at most 1,024 records"):
+        commit(channel, *[{"produce": entry}] * 2049)
+
+
 def test_an_old_sequence_differs_from_a_gap(channel, client, name):
     client.create_topic(name, partitions=1)
     producer = log_pb2_grpc.LogStub(channel).InitProducer(log_pb2.InitProducerRequest())

@@ -20,6 +20,17 @@ pub(super) fn empty_result(entry: &v1::PartitionRecords) -> v1::ProduceResult {
     v1::ProduceResult { topic, partition, ..Default::default() }
 }
 
+/// Checks the number of batches after a split. The error advises fewer records, because the client
+/// has not chosen their partitions.
+pub(crate) fn check_batches(count: usize, max: usize) -> Result<(), Error> {
+    if count <= max {
+        return Ok(());
+    }
+    let expected =
+        format!("at most {max}, one for each partition: send at most 1,024 records at a time");
+    Err(Error::invalid("the number of batches with records_by_key", count, &expected))
+}
+
 /// Returns the batches of an entry in the order of their partitions, each with its empty result.
 /// `field` is the entry's path in the request.
 pub(crate) fn split(

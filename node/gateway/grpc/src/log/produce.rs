@@ -46,7 +46,7 @@ pub(super) fn split_by_key(
         let mut batches = Vec::new();
         for (index, entry) in std::mem::take(&mut request.partitions).into_iter().enumerate() {
             batches.extend(by_key::split(service, format_args!("partitions[{index}]"), entry)?);
-            fields::check_count("partitions", batches.len())?;
+            by_key::check_batches(batches.len(), bounds::PARTITIONS_MAX)?;
         }
         (*results, request.partitions) = batches.into_iter().unzip();
     }

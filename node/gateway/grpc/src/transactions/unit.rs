@@ -99,7 +99,7 @@ fn unit_from_wire(
         let results = add_write(service, write.write, &mut writes)
             .map_err(|error| error.about(format_args!("writes[{index}]")))?;
         batches += results.len();
-        fields::in_range("the number of batches by key", batches, BATCHES_BY_KEY_MAX)?;
+        by_key::check_batches(batches, BATCHES_BY_KEY_MAX)?;
         by_key.push(results);
     }
     let key = unit.key.map(|key| IdempotencyKey {

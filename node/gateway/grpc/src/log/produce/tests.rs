@@ -196,3 +196,10 @@ fn a_rejection_has_one_result_per_partition_and_at_least_one() {
     many.partitions = vec![many.partitions[0].clone(); 2_000];
     assert_eq!(empty_results(&many).len(), 1_024);
 }
+
+#[test]
+fn the_advised_number_of_records_by_key_is_always_accepted() {
+    assert_eq!(by_key::check_batches(1_024, bounds::PARTITIONS_MAX), Ok(()));
+    let error = by_key::check_batches(1_025, bounds::PARTITIONS_MAX).expect_err("too many");
+    assert!(error.detail.contains("send at most 1,024 records"), "{error}");
+}
