@@ -95,6 +95,24 @@ fn gzip_of_several_members_and_zstd_of_several_frames_are_read() {
 }
 
 #[test]
+fn no_codec_ignores_a_second_member_or_frame() {
+    let plain = batch_of(&compressible(3), Compression::None, None);
+    for compression in Compression::ALL {
+        let (mut compressor, mut member) = (crate::compression::Compressor::default(), Vec::new());
+        compressor.run(compression, &plain.encoded_records(), &mut member).unwrap();
+        let is_valid = |members: usize| {
+            let bytes = resealed(&plain, |bytes| {
+                bytes.truncate(61);
+                bytes.extend_from_slice(&member.repeat(members));
+                bytes[22] |= compression.bits().to_le_bytes()[0];
+            });
+            validate_records(&parse(bytes).unwrap(), &Limits::default()).is_ok()
+        };
+        assert_eq!([1, 2].map(is_valid), [true, false], "{compression}");
+    }
+}
+
+#[test]
 fn offset_and_epoch_are_patched_without_changing_the_checksum() {
     let batch = batch_of(&compressible(5), Compression::Lz4, None);
     let mut joined = BytesMut::from(&batch.prefix_at(1_000, 7)[..]);

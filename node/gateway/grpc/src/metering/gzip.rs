@@ -7,7 +7,7 @@ use std::io::Read as _;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use flate2::bufread::GzDecoder;
+use flate2::bufread::MultiGzDecoder;
 use futures_util::{StreamExt as _, stream};
 use http_body::Frame;
 use http_body_util::{BodyDataStream, StreamBody};
@@ -70,13 +70,16 @@ impl Messages {
         let mut plain = Vec::with_capacity(PREFIX_BYTES + size + 1);
         plain.push(0);
         plain.extend(declared.to_be_bytes());
-        // Reading past the declared size makes the decoder verify the checksum.
-        let read = GzDecoder::new(compressed).take(u64::from(declared) + 1).read_to_end(&mut plain);
+        // Reading past the declared size verifies the checksum, and finds any further data. The
+        // size is only that of the last member, so a request with data in several is refused.
+        let mut decoder = MultiGzDecoder::new(compressed).take(u64::from(declared) + 1);
+        let read = decoder.read_to_end(&mut plain);
         if read.is_ok_and(|read| read == size) {
             self.shares.push(share);
             return Ok(plain);
         }
-        Err(plain_status(Error::invalid("the compressed request", "corrupt", "one gzip member")))
+        let found = "corrupt or has several gzip members";
+        Err(plain_status(Error::invalid("the compressed request", found, "one valid member")))
     }
 
     /// Extends `message` to `length` bytes, unless the body ends first.

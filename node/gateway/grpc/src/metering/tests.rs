@@ -227,6 +227,21 @@ async fn a_compressed_request_counts_with_its_real_size() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn data_after_the_first_gzip_member_is_refused() {
+    let mut fixture = fixture(64 * MIB, b"");
+    let member = |bytes| compressed(&produce(vec![record(bytes)])).split_off(5);
+    let first = member(100);
+    // The last one is no member, but ends with the size of the first.
+    for rest in [member(100), member(50), member(200), first[first.len() - 4..].to_vec()] {
+        let length = u32::try_from(first.len() + rest.len()).expect("within limits").to_be_bytes();
+        let request = [&[1][..], &length[..], &first[..], &rest[..]].concat();
+        let status = status(&fixture.produce_with_gzip(&request).await);
+        assert_eq!(status.code(), Code::InvalidArgument, "{status}");
+        assert!(status.message().contains("several gzip members"), "{status}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn low_memory_rejects_produce_requests_but_not_acknowledgements() {
     let mut fixture = fixture(8 * MIB, b"");
     let full = fixture.memory.force_reserve(9 * MIB);
