@@ -32,6 +32,9 @@ const READ_SIZE_DIVISOR: usize = 8;
 const SCAN_INTERVAL: Duration = Duration::from_millis(100);
 /// Memory counts as short for this long after a rejection.
 const SHORTAGE_PERIOD: Duration = Duration::from_secs(60);
+/// Some memory is always in use, if only for the call itself. A request that fits the limit by
+/// itself is therefore admitted while the others use at most that limit divided by this number.
+const OVERHEAD_DIVISOR: usize = 16;
 
 /// The kind of work for which memory is reserved. Each kind may use a different fraction of the
 /// memory budget, so that producers are blocked before consumers are.
@@ -136,7 +139,7 @@ impl fmt::Debug for Share {
 
 impl Drop for Share {
     fn drop(&mut self) {
-        self.memory.release(self.bytes - self.lasting, self.lasting);
+        self.memory.release(self.brief(), self.lasting);
     }
 }
 
@@ -147,15 +150,39 @@ impl Share {
         self.bytes
     }
 
+    fn brief(&self) -> usize {
+        self.bytes - self.lasting
+    }
+
     /// Reserves additional bytes. If it returns `false`, the reservation is unchanged.
     #[must_use]
     pub fn grow(&mut self, bytes: usize, purpose: Purpose) -> bool {
-        let grown = self.memory.try_add(bytes, purpose);
+        let grown = self.memory.try_add(self.brief(), bytes, purpose);
         if grown {
             self.bytes += bytes;
             self.lasting += if purpose.is_lasting() { bytes } else { 0 };
         }
         grown
+    }
+
+    /// Like [`grow`](Self::grow), but waits as [`Memory::reserve`] does.
+    ///
+    /// # Errors
+    /// As for [`Memory::reserve`], with the size of the whole reservation.
+    pub async fn grow_or_wait(&mut self, bytes: usize, purpose: Purpose) -> Result<(), Error> {
+        let (memory, total) = (Arc::clone(&self.memory), self.brief() + bytes);
+        let attempt = || {
+            let grown =
+                self.grow(bytes, purpose) || (memory.abort_unread() && self.grow(bytes, purpose));
+            grown.then_some(())
+        };
+        memory.wait_for(total, purpose, attempt).await
+    }
+
+    /// Returns the error for a failed [`grow`](Self::grow), and counts it in the metrics.
+    #[must_use]
+    pub fn limit_error(&self, bytes: usize, purpose: Purpose) -> Error {
+        self.memory.limit_error(self.brief() + bytes, purpose)
     }
 }
 
@@ -219,7 +246,8 @@ impl Memory {
         Some(format!("{effect} ({used} of {limit} bytes in use, {lasting} for connections)"))
     }
 
-    fn try_add(&self, bytes: usize, purpose: Purpose) -> bool {
+    /// Reserves `bytes` for a request that already holds `held` bytes that are not lasting.
+    fn try_add(&self, held: usize, bytes: usize, purpose: Purpose) -> bool {
         let counter = if purpose.is_lasting() { &self.lasting } else { &self.brief };
         let before = counter.fetch_add(bytes, Ordering::SeqCst);
         let (brief, lasting) = match purpose.is_lasting() {
@@ -227,7 +255,11 @@ impl Memory {
             false => (before, self.lasting.load(Ordering::SeqCst)),
         };
         let limit = self.limit();
-        let fits = brief.saturating_add(bytes) <= purpose.limit_within(limit, lasting)
+        let max = purpose.limit_within(limit, lasting);
+        let is_alone = matches!(purpose, Purpose::Write | Purpose::Request)
+            && brief.saturating_sub(held) <= max / OVERHEAD_DIVISOR;
+        let counted = if is_alone { held } else { brief };
+        let fits = counted.saturating_add(bytes) <= max
             && (purpose != Purpose::Open || lasting.saturating_add(bytes) <= limit / 4 * 3);
         if !fits {
             counter.fetch_sub(bytes, Ordering::SeqCst);
@@ -256,10 +288,10 @@ impl Memory {
         };
         let lasting = if purpose.is_lasting() { bytes } else { 0 };
         let share = || Share { memory: Arc::clone(self), bytes, lasting };
-        if self.try_add(bytes, purpose) {
+        if self.try_add(0, bytes, purpose) {
             return Some(share());
         }
-        (self.abort_unread() && self.try_add(bytes, purpose)).then(share)
+        (self.abort_unread() && self.try_add(0, bytes, purpose)).then(share)
     }
 
     /// Reserves `bytes` regardless of the limit: for memory that is already allocated, or too small
@@ -284,8 +316,18 @@ impl Memory {
     /// A throttling error on timeout, or an invalid-request error if `bytes` is too large to ever
     /// fit.
     pub async fn reserve(self: &Arc<Self>, bytes: usize, purpose: Purpose) -> Result<Share, Error> {
-        if let Some(share) = self.try_reserve(bytes, purpose) {
-            return Ok(share);
+        self.wait_for(bytes, purpose, || self.try_reserve(bytes, purpose)).await
+    }
+
+    /// Repeats an attempt to reserve memory for a request that needs `bytes` in total.
+    async fn wait_for<T>(
+        &self,
+        bytes: usize,
+        purpose: Purpose,
+        mut attempt: impl FnMut() -> Option<T>,
+    ) -> Result<T, Error> {
+        if let Some(reserved) = attempt() {
+            return Ok(reserved);
         }
         if self.never_fits(bytes, purpose) {
             return Err(self.limit_error(bytes, purpose));
@@ -298,8 +340,8 @@ impl Memory {
             // Start listening before trying to reserve, so that memory that is freed in between
             // still wakes this task.
             freed.as_mut().enable();
-            if let Some(share) = self.try_reserve(bytes, purpose) {
-                return Ok(share);
+            if let Some(reserved) = attempt() {
+                return Ok(reserved);
             }
             // Also retry periodically: memory can be freed by aborting responses that clients have
             // left unread for too long, and no notification signals that.
@@ -315,10 +357,9 @@ impl Memory {
         }
     }
 
-    /// Whether `bytes` is too large to ever be reserved. A sixteenth of the limit is assumed to be
-    /// always in use.
+    /// Whether `bytes` is too large even for an idle node. No read is, because reads are capped.
     fn never_fits(&self, bytes: usize, purpose: Purpose) -> bool {
-        bytes > purpose.limit_within(self.limit(), 0) / 16 * 15
+        purpose != Purpose::Read && bytes > purpose.limit_within(self.limit(), 0)
     }
 
     /// Returns the error for a failed reservation, and counts it in the metrics.

@@ -70,9 +70,9 @@ pub async fn read_body<B: Body<Data = Bytes> + Unpin>(
             }
             // Memory is reserved as bytes arrive, not for the declared length.
             let purpose = if bytes <= limits.small_bytes { Purpose::Small } else { Purpose::Write };
-            if !share.grow(limits.memory_factor * data.len(), purpose) {
-                let error = memory.limit_error(limits.memory_factor * bytes, purpose);
-                return Err(BodyError::Memory(error));
+            let more = limits.memory_factor * data.len();
+            if !share.grow(more, purpose) {
+                return Err(BodyError::Memory(share.limit_error(more, purpose)));
             }
             if all.is_empty() && body.is_end_stream() {
                 return Ok((data, share));

@@ -106,6 +106,39 @@ async fn a_rejection_names_the_setting_the_limit_and_the_usage() {
     assert_eq!(memory.shortage(), None);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_rejection_is_permanent_only_if_the_request_fails_on_an_idle_node() {
+    let memory = memory();
+    let _overhead = memory.force_reserve(20);
+    for (purpose, bytes, kind) in [
+        (Purpose::Write, 500, Kind::Throttled),
+        (Purpose::Write, 501, Kind::Invalid),
+        (Purpose::Request, 750, Kind::Throttled),
+        (Purpose::Request, 751, Kind::Invalid),
+        (Purpose::Read, 5_000, Kind::Throttled),
+    ] {
+        let others = memory.force_reserve(LIMIT);
+        assert_eq!(memory.reserve(bytes, purpose).await.unwrap_err().kind, kind, "{bytes}");
+        drop(others);
+        assert_eq!(memory.reserve(bytes, purpose).await.is_ok(), kind == Kind::Throttled);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_growing_request_is_judged_by_its_whole_size() {
+    let memory = memory();
+    let _overhead = memory.force_reserve(20);
+    let mut share = memory.try_reserve(300, Purpose::Write).unwrap();
+    let others = memory.force_reserve(100);
+    for (bytes, kind) in [(200, Kind::Throttled), (201, Kind::Invalid)] {
+        assert_eq!(share.grow_or_wait(bytes, Purpose::Write).await.unwrap_err().kind, kind);
+        assert_eq!(share.limit_error(bytes, Purpose::Write).kind, kind);
+    }
+    drop(others);
+    share.grow_or_wait(200, Purpose::Write).await.unwrap();
+    assert_eq!(memory.used(), 520);
+}
+
 #[test]
 fn the_read_size_shrinks_when_memory_is_low() {
     let options = MemoryOptions { client_bytes_max: 64 << 20, ..MemoryOptions::default() };

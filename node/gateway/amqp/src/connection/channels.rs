@@ -232,9 +232,8 @@ impl Channels {
         self.awaits_memory = false;
         let reservation = match reserved {
             Ok(memory) => Some((memory, self.incomplete.add(content_header.size))),
-            Err(text) => {
-                let fault =
-                    Fault::of(PUBLISH)(AmqpError::new(AmqpError::PRECONDITION_FAILED, text));
+            Err(error) => {
+                let fault = Fault::of(PUBLISH)(error);
                 self.push(
                     channel,
                     ChannelRequest::Discarded(fault),
@@ -250,16 +249,18 @@ impl Channels {
     async fn reserve_memory(
         &mut self,
         content_header: &ContentHeader<'_>,
-    ) -> Result<Share, String> {
+    ) -> Result<Share, AmqpError> {
         let (size, max) = (content_header.size, self.conn.options.message_bytes_max);
         if size > max {
-            return Err(format!("message size {size} is larger than configured max size {max}"));
+            let text = format!("message size {size} is larger than configured max size {max}");
+            return Err(AmqpError::new(AmqpError::PRECONDITION_FAILED, text));
         }
         if self.incomplete.is_full() {
             let used = self.incomplete.used();
-            return Err(format!(
+            let text = format!(
                 "{used} bytes of incomplete messages on other channels: finish sending them first"
-            ));
+            );
+            return Err(AmqpError::new(AmqpError::PRECONDITION_FAILED, text));
         }
         let cost = content_header.cost();
         if let Some(share) = self.conn.memory.try_reserve(cost, Purpose::Write) {
@@ -270,7 +271,7 @@ impl Channels {
         if self.incomplete.used() > 0 {
             let share = self.conn.memory.try_reserve(cost, Purpose::Request);
             return share
-                .ok_or_else(|| self.conn.memory.limit_error(cost, Purpose::Request).detail);
+                .ok_or_else(|| self.conn.memory.limit_error(cost, Purpose::Request).into());
         }
         self.flush().await;
         let mut blocked = None;
@@ -280,7 +281,7 @@ impl Channels {
                 Err(error) if error.kind == kontiki_broker::Kind::Throttled => {
                     blocked.get_or_insert_with(|| self.conn.block("low on memory"));
                 }
-                Err(error) => return Err(error.detail),
+                Err(error) => return Err(error.into()),
             }
         }
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use amq_protocol::frame::AMQPFrame;
+use amq_protocol::frame::{AMQPContentHeader, AMQPFrame};
 use futures_util::future::join_all;
 use kontiki_broker::testing::{self, Disk};
 use tokio::time::{Instant, sleep};
@@ -103,4 +103,21 @@ async fn idle_clients_leave_memory_for_publishers() {
     sleep(Duration::from_secs(2)).await;
     assert!(memory.used() < before + 10_000, "an idle connection gives up its read buffer");
     assert_eq!(node.session().memory_shortages(&node.broker.overview()).await.len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn low_memory_during_interleaved_publishes_makes_the_client_reconnect() {
+    let start = testing::start(&Disk::new(), 1_800_000_000_000);
+    let node = TestNode::run(start, Options::default()).await;
+    let mut client = node.connect().await;
+    send!(client, Basic, basic::Publish, routing_key = "q".into());
+    let properties = amq_protocol::protocol::BasicProperties::default();
+    let header = AMQPContentHeader { class_id: 60, body_size: 10, properties };
+    client.send_frame(AMQPFrame::Header(1, header)).await;
+    client.open(2).await;
+    let memory = node.broker.memory();
+    let _full = memory.force_reserve(memory.limit());
+    client.publish("q", &["second"]).await;
+    let close = recv!(client, Connection, connection::Close);
+    assert_eq!(close.reply_code, 506, "{close:?}");
 }

@@ -57,16 +57,20 @@ impl Messages {
             return Ok(message);
         };
         let length = self.check_size(u32::from_be_bytes(length))?;
-        let received = self.reserve(if flag == 1 { length } else { initial_bytes(length) }).await?;
+        let mut share =
+            self.reserve(if flag == 1 { length } else { initial_bytes(length) }).await?;
         let end = PREFIX_BYTES + length;
         self.read(&mut message, end).await?;
         let Some(compressed) = message.get(PREFIX_BYTES..end).filter(|_| flag == 1) else {
-            self.shares.push(received);
+            self.shares.push(share);
             return Ok(message);
         };
         let declared = compressed.last_chunk().copied().map_or(0, u32::from_le_bytes);
         let size = self.check_size(declared)?;
-        let share = self.reserve(initial_bytes(size)).await?;
+        // The reservation is for two copies, and the compressed message is the first of them.
+        let total = initial_bytes(size);
+        let (more, purpose) = (total.saturating_sub(length), self.limits.purpose(total));
+        share.grow_or_wait(more, purpose).await.map_err(plain_status)?;
         let mut plain = Vec::with_capacity(PREFIX_BYTES + size + 1);
         plain.push(0);
         plain.extend(declared.to_be_bytes());

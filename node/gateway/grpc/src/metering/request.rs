@@ -198,12 +198,8 @@ impl MeteredRequest {
                     message.scan.feed(&self.costs, &bytes[..more]);
                     message.left -= more;
                     self.scanned += more;
-                    if !message.ensure_reserved() {
-                        let bytes =
-                            message.share.bytes() + message.scan.decoded_bytes() - message.reserved;
-                        return ScanOutcome::Rejected(
-                            self.memory.limit_error(bytes, message.purpose),
-                        );
+                    if let Err(error) = message.ensure_reserved() {
+                        return ScanOutcome::Rejected(error);
                     }
                     self.finish_message();
                 }
@@ -254,23 +250,30 @@ impl MeteredRequest {
 }
 
 impl PartialMessage {
-    /// Grows the memory reservation to cover the message's estimated decoded size so far. Returns
-    /// whether that succeeded.
-    fn ensure_reserved(&mut self) -> bool {
+    /// Grows the memory reservation to cover the message's estimated decoded size so far.
+    fn ensure_reserved(&mut self) -> Result<(), Error> {
         let decoded_bytes = self.scan.decoded_bytes();
         if decoded_bytes <= self.reserved {
-            return true;
+            return Ok(());
         }
         // Try to grow the memory reservation by at least half, so that it rarely has to grow again.
         let needed = decoded_bytes - self.reserved;
         let more = needed.max(self.share.bytes() / 2);
-        self.grow(more) || self.grow(needed)
+        if self.grow(more) || self.grow(needed) {
+            return Ok(());
+        }
+        Err(self.share.limit_error(needed, self.purpose_of(needed)))
+    }
+
+    /// Returns the purpose of `more` bytes, with which a small request may become a large one.
+    fn purpose_of(&self, more: usize) -> Purpose {
+        let is_small = self.purpose == Purpose::Small;
+        let grows_large = is_small && self.share.bytes() + more > SMALL_BYTES;
+        if grows_large { Purpose::Request } else { self.purpose }
     }
 
     fn grow(&mut self, more: usize) -> bool {
-        let is_small = self.purpose == Purpose::Small;
-        let grows_large = is_small && self.share.bytes() + more > SMALL_BYTES;
-        let purpose = if grows_large { Purpose::Request } else { self.purpose };
+        let purpose = self.purpose_of(more);
         let grown = self.share.grow(more, purpose);
         if grown {
             self.reserved += more;

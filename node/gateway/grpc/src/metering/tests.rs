@@ -58,7 +58,11 @@ fn framed(message: &impl prost::Message) -> Vec<u8> {
 
 /// Like [`framed`], with gzip.
 fn compressed(message: &impl prost::Message) -> Vec<u8> {
-    let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+    compressed_with(message, flate2::Compression::fast())
+}
+
+fn compressed_with(message: &impl prost::Message, level: flate2::Compression) -> Vec<u8> {
+    let mut encoder = flate2::write::GzEncoder::new(Vec::new(), level);
     encoder.write_all(&message.encode_to_vec()).expect("writes to memory");
     let bytes = encoder.finish().expect("writes to memory");
     let length = u32::try_from(bytes.len()).expect("within limits").to_be_bytes();
@@ -259,6 +263,31 @@ async fn low_memory_rejects_produce_requests_but_not_acknowledgements() {
     drop(full);
     let response = fixture.call(PRODUCE, &ChunkedBody::new(&framed(&produce(vec![])), 3)).await;
     assert!(response.headers().is_empty(), "the call succeeds");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_just_below_the_limit_is_throttled_beside_others_and_then_succeeds() {
+    let mut fixture = fixture(8 * MIB, b"");
+    let request = produce(vec![record(2 * MIB - (4 << 10))]);
+    let (plain, gzip) = (framed(&request), compressed_with(&request, flate2::Compression::none()));
+    for (others, expected) in [(MIB, Some(Code::ResourceExhausted)), (0, None)] {
+        let _others = fixture.memory.force_reserve(others);
+        let code = |response: http::Response<Body>| {
+            Status::from_header_map(response.headers()).map(|status| status.code())
+        };
+        let body = ChunkedBody::new(&plain, 16 << 10);
+        assert_eq!(code(fixture.call(PRODUCE, &body).await), expected);
+        assert_eq!(code(fixture.produce_with_gzip(&gzip).await), expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_small_request_whose_decoded_form_never_fits_is_not_retryable() {
+    let mut fixture = fixture(MIB, b"");
+    let receipts = vec![String::new(); 60_000];
+    let request = framed(&v1::AcknowledgeRequest { receipts, ..Default::default() });
+    let response = fixture.call(ACKNOWLEDGE, &ChunkedBody::new(&request, MIB)).await;
+    assert_eq!(status(&response).code(), Code::InvalidArgument);
 }
 
 #[tokio::test(start_paused = true)]

@@ -207,7 +207,7 @@ impl RequestReader {
         row: &ApiEntry,
         version: i16,
         bytes: Bytes,
-        share: Vec<Share>,
+        share: Share,
     ) -> Result<InFlightRequest, CloseReason> {
         let size = bytes.len();
         let decode_error = |reason| {
@@ -307,13 +307,13 @@ impl RequestReader {
         head: &[u8],
         size: usize,
         purpose: Purpose,
-    ) -> Result<(Bytes, Vec<Share>), CloseReason> {
+    ) -> Result<(Bytes, Share), CloseReason> {
         let mut body = BytesMut::new();
-        let mut shares = Vec::with_capacity(1);
+        let mut share = self.memory.force_reserve(0);
         let mut reserved = 0;
         loop {
             let more = (size - reserved).min(reserved.max(STEP_BYTES));
-            shares.push(self.reserve(more, purpose, reserved == 0).await?);
+            reserve(&mut share, more, purpose).await?;
             reserved += more;
             body.reserve(reserved - body.len());
             if body.is_empty() {
@@ -326,35 +326,28 @@ impl RequestReader {
                 }
             }
             if reserved == size {
-                return Ok((body.freeze(), shares));
+                return Ok((body.freeze(), share));
             }
         }
     }
+}
 
-    /// Reserves `bytes` of memory. The connection is not read while memory is unavailable.
-    async fn reserve(
-        &self,
-        bytes: usize,
-        purpose: Purpose,
-        first: bool,
-    ) -> Result<Share, CloseReason> {
-        if purpose == Purpose::Small {
-            return Ok(self.memory.force_reserve_lasting(bytes * DECODED_SIZE_FACTOR));
-        }
-        let mut retries = 0;
-        loop {
-            match self.memory.reserve(bytes, purpose).await {
-                Ok(share) => return Ok(share),
-                // Retry a request's first memory reservation without limit: it holds no memory yet,
-                // so it blocks no one.
-                Err(error)
-                    if error.kind == Kind::Throttled
-                        && (first || retries < RESERVE_RETRIES_MAX) =>
-                {
-                    retries += 1;
-                }
-                Err(error) => return Err(CloseReason(error.detail)),
+/// Reserves memory for `bytes` more of a request. The connection is not read while memory is
+/// unavailable.
+async fn reserve(share: &mut Share, bytes: usize, purpose: Purpose) -> Result<(), CloseReason> {
+    let bytes = if purpose == Purpose::Small { bytes * DECODED_SIZE_FACTOR } else { bytes };
+    let (is_first, mut retries) = (share.bytes() == 0, 0);
+    loop {
+        match share.grow_or_wait(bytes, purpose).await {
+            Ok(()) => return Ok(()),
+            // Retry a request's first memory reservation without limit: it holds no memory yet,
+            // so it blocks no one.
+            Err(error)
+                if error.kind == Kind::Throttled && (is_first || retries < RESERVE_RETRIES_MAX) =>
+            {
+                retries += 1;
             }
+            Err(error) => return Err(CloseReason(error.detail)),
         }
     }
 }

@@ -14,6 +14,7 @@ use kafka_protocol::messages::{
     DescribeConfigsRequest, DescribeTopicPartitionsRequest, MetadataRequest, OffsetCommitRequest,
     OffsetDeleteRequest, OffsetFetchRequest, TopicName,
 };
+use tokio::io::AsyncWriteExt as _;
 
 use super::basics::metadata_request;
 use super::node::{Client, TestNode};
@@ -98,4 +99,18 @@ async fn many_configs_are_described_within_the_memory_budget() {
     let results = client.call(4, &request).await.results;
     let throttled = ResponseError::ThrottlingQuotaExceeded.code();
     assert_eq!((results[0].error_code, results[199].error_code), (0, throttled));
+}
+
+#[tokio::test]
+async fn a_produce_request_that_never_fits_the_memory_budget_is_refused_without_throttling() {
+    let node = TestNode::start_configured(Options::default(), |config| {
+        config.options.memory.client_bytes_max = 8 << 20;
+    })
+    .await;
+    let mut client = node.connect().await;
+    // The size of the request, then as much of it as producers may use. 0 is `Produce`.
+    let start = [(5_i32 << 20).to_be_bytes().to_vec(), vec![0; 4 << 20]].concat();
+    client.stream.write_all(&start).await.unwrap();
+    assert_eq!(client.read().await, None);
+    assert_eq!(node.broker.memory().shortage(), None);
 }
