@@ -20,7 +20,7 @@ from network import Skipped
 from upgrade import MixedCluster
 
 NAME = "jobs"
-# Earlier releases copy 50,000 records ahead, so new copies are needed from the second node on.
+# Each step exceeds the records that a node copies ahead, so each needs new copies.
 RECORDS, FIRST, STEP = 120_000, 1000, 28_000
 
 
@@ -59,9 +59,9 @@ def work(cluster: Cluster, runs: Counter[int], total: int, step: str) -> None:
                 runs.update(int(it.value() or b"") for it in records)
     # The queue and the topic are counted one after the other, so a running copy can count twice.
     expected, deadline = RECORDS - len(runs), time.monotonic() + TIMEOUT_S
-    while lag(cluster) != expected and time.monotonic() < deadline:
+    while (found := lag(cluster)) != expected and time.monotonic() < deadline:
         time.sleep(0.2)
-    equal(step, "the lag", lag(cluster), expected)
+    equal(step, "the lag", found, expected)
 
 
 def check_upgrade(directory: Path, options: Namespace) -> None:
