@@ -58,7 +58,11 @@ fn framed(message: &impl prost::Message) -> Vec<u8> {
 
 /// Like [`framed`], with gzip.
 fn compressed(message: &impl prost::Message) -> Vec<u8> {
-    let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+    compressed_with(message, flate2::Compression::fast())
+}
+
+fn compressed_with(message: &impl prost::Message, level: flate2::Compression) -> Vec<u8> {
+    let mut encoder = flate2::write::GzEncoder::new(Vec::new(), level);
     encoder.write_all(&message.encode_to_vec()).expect("writes to memory");
     let bytes = encoder.finish().expect("writes to memory");
     let length = u32::try_from(bytes.len()).expect("within limits").to_be_bytes();
@@ -227,6 +231,21 @@ async fn a_compressed_request_counts_with_its_real_size() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn data_after_the_first_gzip_member_is_refused() {
+    let mut fixture = fixture(64 * MIB, b"");
+    let member = |bytes| compressed(&produce(vec![record(bytes)])).split_off(5);
+    let first = member(100);
+    // The last one is no member, but ends with the size of the first.
+    for rest in [member(100), member(50), member(200), first[first.len() - 4..].to_vec()] {
+        let length = u32::try_from(first.len() + rest.len()).expect("within limits").to_be_bytes();
+        let request = [&[1][..], &length[..], &first[..], &rest[..]].concat();
+        let status = status(&fixture.produce_with_gzip(&request).await);
+        assert_eq!(status.code(), Code::InvalidArgument, "{status}");
+        assert!(status.message().contains("several gzip members"), "{status}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn low_memory_rejects_produce_requests_but_not_acknowledgements() {
     let mut fixture = fixture(8 * MIB, b"");
     let full = fixture.memory.force_reserve(9 * MIB);
@@ -244,6 +263,31 @@ async fn low_memory_rejects_produce_requests_but_not_acknowledgements() {
     drop(full);
     let response = fixture.call(PRODUCE, &ChunkedBody::new(&framed(&produce(vec![])), 3)).await;
     assert!(response.headers().is_empty(), "the call succeeds");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_just_below_the_limit_is_throttled_beside_others_and_then_succeeds() {
+    let mut fixture = fixture(8 * MIB, b"");
+    let request = produce(vec![record(2 * MIB - (4 << 10))]);
+    let (plain, gzip) = (framed(&request), compressed_with(&request, flate2::Compression::none()));
+    for (others, expected) in [(MIB, Some(Code::ResourceExhausted)), (0, None)] {
+        let _others = fixture.memory.force_reserve(others);
+        let code = |response: http::Response<Body>| {
+            Status::from_header_map(response.headers()).map(|status| status.code())
+        };
+        let body = ChunkedBody::new(&plain, 16 << 10);
+        assert_eq!(code(fixture.call(PRODUCE, &body).await), expected);
+        assert_eq!(code(fixture.produce_with_gzip(&gzip).await), expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_small_request_whose_decoded_form_never_fits_is_not_retryable() {
+    let mut fixture = fixture(MIB, b"");
+    let receipts = vec![String::new(); 60_000];
+    let request = framed(&v1::AcknowledgeRequest { receipts, ..Default::default() });
+    let response = fixture.call(ACKNOWLEDGE, &ChunkedBody::new(&request, MIB)).await;
+    assert_eq!(status(&response).code(), Code::InvalidArgument);
 }
 
 #[tokio::test(start_paused = true)]
