@@ -118,6 +118,10 @@ impl Committer {
             }
         }
         match rejected {
+            // No caller learns of an automatic commit's failure.
+            Some(error) if waiters.is_empty() => {
+                tracing::warn!(%error, "failed to commit, so records may be read again");
+            }
             Some(error) => notify_waiters(waiters, &Err(error)),
             None if self.retry_at.is_some() => state.waiters.extend(waiters),
             None => notify_waiters(waiters, &Ok(())),
