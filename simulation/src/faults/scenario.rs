@@ -61,7 +61,7 @@ pub enum Scenario {
     LongStall,
     /// All payloads on the leader's disk become unreadable.
     UnreadableLeader,
-    /// A stopped follower's address resolves to the other follower.
+    /// A stopped follower's address resolves to another follower.
     WrongPeer,
     /// Two nodes restart with each other's address.
     SwappedAddresses,
@@ -81,7 +81,7 @@ pub enum Scenario {
     CutLink,
     /// That link delivers nothing in one direction.
     OneWayLink,
-    /// The leader loses both peers, and keeps its clients.
+    /// The leader loses all peers, and keeps its clients.
     IsolatedLeader,
     /// The leader's syncs take 400 ms.
     SlowLeader,
@@ -145,6 +145,12 @@ impl Scenario {
             Self::LossyLeader => "lossy-leader",
             Self::SlowDisks => "slow-disks",
         }
+    }
+
+    /// Returns the size of the smallest cluster in which the fault is possible.
+    pub(crate) fn nodes_min(self) -> u32 {
+        let needs_five = [Self::MinorityLeader, Self::LeaderWithLearner, Self::LostNode];
+        if needs_five.contains(&self) { 5 } else { 3 }
     }
 
     /// Whether the victims must keep serving their clients too.
@@ -467,9 +473,7 @@ fn inject(
         | Scenario::IsolatedLeader
         | Scenario::SlowLeader
         | Scenario::LossyLeader
-        | Scenario::SlowDisks => {
-            fitness::inject(cluster, scenario, [leader, follower, other], number)
-        }
+        | Scenario::SlowDisks => fitness::inject(cluster, scenario, leader, followers, number),
         Scenario::LeaderWithLearner => vec![leader, kill(cluster, followers[2])],
         Scenario::LostNode => vec![kill(cluster, if follower < other { leader } else { follower })],
     }

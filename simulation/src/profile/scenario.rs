@@ -33,17 +33,17 @@ impl SeedParams {
     }
 
     /// Configures a run with one scripted fault: few clients, and one data shard. Also sets the
-    /// node count, the duration and the settings that the fault needs.
+    /// duration, and the further nodes and the settings that the fault needs.
     pub(super) fn with_scenario(mut self, scenario: Scenario) -> Self {
         self.scenario = Some(scenario);
-        self.nodes = if scenario == Scenario::MinorityLeader { 5 } else { 3 };
+        self.nodes = self.nodes.max(scenario.nodes_min());
         self.bootstrap_nodes = self.nodes;
         self.work_ms = SCENARIO.duration_ms.1;
         self.latency_max = self.latency_max.min(Duration::from_millis(4));
         self.clients =
             vec![Workload::SteadyWriter, Workload::IdempotentProducer, Workload::TailingConsumer];
         self.cluster.shards = 1;
-        self.cluster.replication_factor = self.nodes;
+        self.cluster.replication_factor = if scenario == Scenario::MinorityLeader { 5 } else { 3 };
         let defaults = kontiki_raft::Options::default();
         match scenario {
             Scenario::DistantNodes => {
@@ -85,7 +85,11 @@ impl SeedParams {
                 // snapshot transfer.
                 self.cluster.leader_keep_ms = 600_000;
             }
-            Scenario::LeaderWithLearner | Scenario::LostNode => self.add_spare_nodes(scenario),
+            // The scenario waits for the learner of one leader.
+            Scenario::LeaderWithLearner => self.cluster.leader_keep_ms = 600_000,
+            Scenario::LostNode => {
+                (self.cluster.node_down_ms, self.cluster.node_up_ms) = (3_000, 1_000);
+            }
             Scenario::BlockedData | Scenario::BlockedControl => {
                 (self.raft.append_timeout_ms, self.keepalive_ms) = (3_000, DEFAULT_KEEPALIVE_MS);
             }
@@ -109,17 +113,6 @@ impl SeedParams {
         (self.raft, self.keepalive_ms) = (kontiki_raft::Options::default(), DEFAULT_KEEPALIVE_MS);
         self.sync_ms = self.sync_ms.min(10);
         if scenario == Scenario::SlowDisks {
-            self.cluster.leader_keep_ms = 600_000;
-        }
-    }
-
-    /// Adds two nodes without a replica of the data shard.
-    fn add_spare_nodes(&mut self, scenario: Scenario) {
-        (self.nodes, self.bootstrap_nodes) = (5, 5);
-        if scenario == Scenario::LostNode {
-            (self.cluster.node_down_ms, self.cluster.node_up_ms) = (3_000, 1_000);
-        } else {
-            // The scenario waits for the learner of one leader.
             self.cluster.leader_keep_ms = 600_000;
         }
     }

@@ -68,6 +68,17 @@ fn every_scenario_is_one_fault_with_valid_settings() {
 }
 
 #[test]
+fn every_scenario_runs_with_five_nodes_on_request_and_in_some_seeds() {
+    for (first, scenario) in (0..).zip(Scenario::ALL) {
+        let nodes = |seed, count| SeedParams::new(seed, Profile::Liveness, count, None).nodes;
+        assert_eq!(nodes(first, Some(5)), 5, "{scenario:?}");
+        assert_eq!(nodes(first, Some(3)), scenario.nodes_min(), "{scenario:?}");
+        let mut seeds = (first..1_000).step_by(Scenario::ALL.len());
+        assert!(seeds.any(|seed| nodes(seed, None) == 5), "{scenario:?}");
+    }
+}
+
+#[test]
 fn swarm_covers_exactly_the_known_fault_kinds() {
     let all_params = (0..400).map(|seed| SeedParams::new(seed, Profile::Swarm, None, None));
     let names: std::collections::BTreeSet<_> = all_params.flat_map(|params| params.kinds).collect();

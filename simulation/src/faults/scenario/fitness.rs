@@ -20,9 +20,11 @@ const RETRANSMISSION: Duration = Duration::from_millis(200);
 pub(super) fn inject(
     cluster: &mut Cluster,
     scenario: Scenario,
-    [leader, follower, other]: [u32; 3],
+    leader: u32,
+    followers: &[u32],
     number: usize,
 ) -> Vec<u32> {
+    let (follower, other) = (followers[0], followers[1]);
     let mut cut = |from, to| cluster.cut(&host(from), &host(to), number);
     if scenario == Scenario::CutLink || scenario == Scenario::OneWayLink {
         // The followers are in random order, so this comparison is a coin toss.
@@ -34,7 +36,7 @@ pub(super) fn inject(
         return vec![leader, follower];
     }
     if scenario == Scenario::IsolatedLeader {
-        for peer in [follower, other] {
+        for &peer in followers {
             cut(leader, peer);
             cut(peer, leader);
         }
