@@ -23,6 +23,7 @@ mod rolling;
 mod scenario;
 mod schedule;
 mod upgrade;
+mod zones;
 
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom as _;
@@ -75,6 +76,8 @@ pub struct FaultKind {
     pub dedicated: bool,
     /// Whether no other fault may be active at the same time.
     pub exclusive: bool,
+    /// The fault is planned only in a cluster that starts with at least this many nodes.
+    pub nodes_min: usize,
     /// Minimum and maximum duration in milliseconds.
     pub duration_ms: (u64, u64),
     /// Creates a fault of this kind with its own random number generator.
@@ -129,6 +132,9 @@ pub const KINDS: &[FaultKind] = &[
     order::SLOW_HANDOVER,
     order::RETURNING_LEADER,
     pause::PAUSE,
+    zones::LOST,
+    zones::CUT_LINK,
+    zones::ISOLATED,
     SCENARIO,
 ];
 
@@ -142,6 +148,7 @@ const DEFAULTS: FaultKind = FaultKind {
     leases: false,
     dedicated: false,
     exclusive: false,
+    nodes_min: 1,
     duration_ms: (500, 6_000),
     create: |_| unreachable!("every fault kind overrides the constructor"),
 };
@@ -172,8 +179,8 @@ impl Nemesis {
     pub fn new(params: &SeedParams, from: Ms, dropped: &[usize]) -> Self {
         let mut rng = SmallRng::seed_from_u64(derive_seed(params.seed, "nemesis"));
         let mut scheduled = Vec::new();
-        let kinds: Vec<&FaultKind> =
-            KINDS.iter().filter(|kind| params.kinds.contains(&kind.name)).collect();
+        let possible = KINDS.iter().filter(|kind| params.nodes as usize >= kind.nodes_min);
+        let kinds = Vec::from_iter(possible.filter(|kind| params.kinds.contains(&kind.name)));
         let (mut at, mut until) = (from, from);
         let end = from + params.work_ms;
         let mut number = 0;

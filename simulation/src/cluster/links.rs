@@ -81,6 +81,16 @@ impl Cluster {
         faults.insert(fault);
     }
 
+    /// Drops all traffic between two groups of nodes, on behalf of a fault.
+    pub fn cut_between(&mut self, nodes: &[u32], others: &[u32], fault: usize) {
+        for &node in nodes {
+            for &other in others {
+                self.cut(&host(node), &host(other), fault);
+                self.cut(&host(other), &host(node), fault);
+            }
+        }
+    }
+
     /// Undoes the cuts and blackholes of `fault`. Those of other faults remain.
     pub fn heal_links(&mut self, fault: usize) {
         self.links.disrupted.remove(&fault);

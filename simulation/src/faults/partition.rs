@@ -61,11 +61,8 @@ impl Fault for Split {
         }
         for one in minority {
             cluster.impair(*one, number);
-            for other in majority {
-                cluster.cut(&host(*one), &host(*other), number);
-                cluster.cut(&host(*other), &host(*one), number);
-            }
         }
+        cluster.cut_between(minority, majority, number);
         Ok(format!("{minority:?} | {majority:?}"))
     }
 
@@ -141,10 +138,7 @@ impl Fault for Partial {
 /// Cuts the links between a node and all other nodes except `bridge`.
 pub(super) fn cut_all_but(cluster: &mut Cluster, node: u32, bridge: u32, number: usize) {
     let peers: Vec<u32> = cluster.members().filter(|peer| ![node, bridge].contains(peer)).collect();
-    for peer in peers {
-        cluster.cut(&host(node), &host(peer), number);
-        cluster.cut(&host(peer), &host(node), number);
-    }
+    cluster.cut_between(&[node], &peers, number);
 }
 
 fn others(cluster: &Cluster, node: u32, clients: bool) -> Vec<String> {

@@ -79,6 +79,16 @@ fn every_scenario_runs_with_five_nodes_on_request_and_in_some_seeds() {
 }
 
 #[test]
+fn faults_of_zones_are_planned_with_five_nodes_but_not_with_three() {
+    for (nodes, expected) in [(3, 0), (5, 3)] {
+        let runs = (0..100).map(|seed| SeedParams::new(seed, Profile::Default, Some(nodes), None));
+        let faults = runs.flat_map(|params| crate::faults::Nemesis::new(&params, 0, &[]).plan());
+        let names = faults.map(|fault| fault.name).filter(|name| name.contains("zone"));
+        assert_eq!(std::collections::BTreeSet::from_iter(names).len(), expected, "{nodes} nodes");
+    }
+}
+
+#[test]
 fn swarm_covers_exactly_the_known_fault_kinds() {
     let all_params = (0..400).map(|seed| SeedParams::new(seed, Profile::Swarm, None, None));
     let names: std::collections::BTreeSet<_> = all_params.flat_map(|params| params.kinds).collect();

@@ -36,10 +36,7 @@ pub(super) fn inject(
         return vec![leader, follower];
     }
     if scenario == Scenario::IsolatedLeader {
-        for &peer in followers {
-            cut(leader, peer);
-            cut(peer, leader);
-        }
+        cluster.cut_between(&[leader], followers, number);
     } else if scenario == Scenario::SlowLeader {
         cluster.nodes[&leader].set_sync_ms(400);
     } else if scenario == Scenario::SlowDisks {
