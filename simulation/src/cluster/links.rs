@@ -23,6 +23,8 @@ pub(super) struct Links {
     blackholes: Vec<(usize, Blackhole)>,
     /// The nodes whose connections are blocked, reset or not read, by the number of the fault.
     disrupted: BTreeMap<usize, u32>,
+    /// The bandwidth that has replaced the initial one.
+    bytes_per_ms: Option<usize>,
 }
 
 impl Links {
@@ -51,7 +53,13 @@ impl Cluster {
         let (interval_ms, timeout_ms) = self.params.keepalive_ms;
         // An idle connection sends nothing before its next ping.
         let ack_timeout_ms = 2 * interval_ms + timeout_ms;
-        self.network.step(self.params.link_bytes_per_ms, ack_timeout_ms, blackholes, is_cut);
+        let link_bytes = self.links.bytes_per_ms.unwrap_or(self.params.link_bytes_per_ms);
+        self.network.step(link_bytes, ack_timeout_ms, blackholes, is_cut);
+    }
+
+    /// Sets the bandwidth between each node and all its peers, in each direction.
+    pub fn set_bandwidth(&mut self, bytes_per_ms: usize) {
+        self.links.bytes_per_ms = Some(bytes_per_ms);
     }
 
     /// Records that a node's connections can break until a fault's links are healed.

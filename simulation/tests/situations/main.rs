@@ -3,12 +3,16 @@
 
 #![cfg(test)]
 
+mod connections;
 mod cut_links;
+mod defaults;
 mod expiry;
+mod full_link;
 mod gate;
 mod lost_quorum;
 mod setup;
 mod withdrawn_credit;
+mod zones;
 
 use std::time::Duration;
 

@@ -112,6 +112,11 @@ impl Channel {
     pub async fn publish(&mut self, exchange: &str, body: &[u8]) -> io::Result<()> {
         let (exchange, routing_key) = (exchange.into(), QUEUE.into());
         let publish = basic::Publish { exchange, routing_key, ..Default::default() };
+        self.publish_with(publish, body).await
+    }
+
+    /// Like [`Self::publish`], with any routing key and flags.
+    pub async fn publish_with(&mut self, publish: basic::Publish, body: &[u8]) -> io::Result<()> {
         let header = AMQPContentHeader {
             class_id: publish.get_amqp_class_id(),
             body_size: body.len() as u64,
