@@ -3,14 +3,18 @@
 
 #![cfg(test)]
 
+mod connections;
 mod cut_links;
+mod defaults;
 mod expiry;
+mod full_link;
 mod gate;
 mod lost_quorum;
 mod redrive_times;
 mod setup;
 mod topic_deduplication;
 mod withdrawn_credit;
+mod zones;
 
 use std::time::Duration;
 
