@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, try_join};
-use futures_util::stream::{self, BoxStream, StreamExt as _};
+use futures_util::stream::{self, BoxStream, FuturesUnordered, StreamExt as _};
 use kontiki_proto::node::raft_client::RaftClient;
 use kontiki_proto::node::{Frame, FrameKind, Frames, Hello};
 use kontiki_storage::id::ReplicaId;
@@ -105,17 +105,19 @@ async fn connect_directly(links: &Arc<Links>, link: &Link, address: &str) -> Str
     }
 }
 
-/// Tries each relay that is requested from now on, until it is connected. If one has just failed,
-/// the link is probably still cut, so all peers are tried first.
+/// Tries the peers as relays after each request from now on, until one connects. If a relay has
+/// just failed, the link is probably still cut, so the first round needs no request.
 async fn connect_relayed(links: &Arc<Links>, link: &Link, failed: Option<String>) -> Streams {
-    let mut requests = link.relay_requests.subscribe();
-    let peers = links.all().into_iter().filter(|_| failed.is_some());
-    let mut relays = Vec::from_iter(peers.filter_map(|peer| peer.direct_address()));
-    relays.sort_by_key(|address| failed.as_ref() == Some(address));
+    let (mut requests, mut requested) = (link.relay_requests.subscribe(), None::<String>);
+    let mut is_due = failed.is_some();
     loop {
-        for address in relays.drain(..) {
-            let attempt = connect(links, link, Route::Relay(&address));
-            if let Ok(Some(streams)) = timeout(links.connect_timeout * 2, attempt).await {
+        if is_due {
+            // A request rests on reports that are seconds old, so its relay may no longer work.
+            let mut relays =
+                Vec::from_iter(links.all().iter().filter_map(|it| it.direct_address()));
+            relays.sort_by_key(|it| (requested.as_ref() != Some(it), failed.as_ref() == Some(it)));
+            let attempts = Vec::from_iter(relays.into_iter().map(|it| try_relay(links, link, it)));
+            if let Some(streams) = first_success(attempts, links.connect_timeout / 4).await {
                 // Direct connections would fail only after a timeout, also those opened meanwhile.
                 *link.lost_at() = Some(Instant::now());
                 links.redial(&link.address.borrow());
@@ -124,7 +126,31 @@ async fn connect_relayed(links: &Arc<Links>, link: &Link, failed: Option<String>
         }
         requests.changed().await.expect("the link has the sender");
         let relay = *requests.borrow();
-        relays.extend(links.get(relay).and_then(|peer| peer.direct_address()));
+        (requested, is_due) = (links.get(relay).and_then(|peer| peer.direct_address()), true);
+    }
+}
+
+async fn try_relay(links: &Arc<Links>, link: &Link, address: String) -> Option<Streams> {
+    timeout(links.connect_timeout * 2, connect(links, link, Route::Relay(&address))).await.ok()?
+}
+
+/// Returns the first result of the `attempts`. Each starts when an earlier one has failed, or at
+/// the latest after `delay`, so that one that hangs does not block the others.
+async fn first_success<T, F>(attempts: Vec<F>, delay: Duration) -> Option<T>
+where
+    F: Future<Output = Option<T>>,
+{
+    let mut running = FuturesUnordered::new();
+    for attempt in attempts {
+        running.push(attempt);
+        if let Ok(Some(Some(value))) = timeout(delay, running.next()).await {
+            return Some(value);
+        }
+    }
+    loop {
+        if let Some(value) = running.next().await? {
+            return Some(value);
+        }
     }
 }
 
@@ -302,5 +328,30 @@ async fn receive(link: &Link, mut responses: Streaming<Frames>) -> String {
             Ok(None) => return "closed by the peer".to_owned(),
             Err(status) => return status.message().to_owned(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the result of attempts with these durations and results, and the milliseconds that
+    /// have passed on the paused clock.
+    async fn race(attempts: &[(u64, Option<u32>)]) -> (Option<u32>, u128) {
+        let attempt = |(ms, result): (u64, Option<u32>)| async move {
+            sleep(Duration::from_millis(ms)).await;
+            result
+        };
+        let (attempts, started) = (attempts.iter().copied().map(attempt).collect(), Instant::now());
+        let result = first_success(attempts, Duration::from_millis(500)).await;
+        (result, started.elapsed().as_millis())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_relay_that_hangs_or_refuses_does_not_block_the_next_one() {
+        assert_eq!(race(&[(100, Some(1)), (1, Some(2))]).await, (Some(1), 100));
+        assert_eq!(race(&[(4_000, None), (10, None), (10, Some(3))]).await, (Some(3), 520));
+        assert_eq!(race(&[(900, Some(1)), (10, None)]).await, (Some(1), 900));
+        assert_eq!(race(&[(4_000, None), (10, None)]).await, (None, 4_000));
     }
 }
