@@ -178,6 +178,7 @@ impl Broker {
             join: start.join,
             options: start.cluster,
             free_bytes_append_min,
+            has_logins: start.access.enabled,
             shards: Arc::clone(&node),
             engine,
             dialer: start.dialer,
@@ -419,6 +420,11 @@ impl Broker {
     /// Resolves when the node sends its clients elsewhere, with the reason.
     pub async fn draining(&self) -> Error {
         self.node().draining().await
+    }
+
+    /// Like [`draining`](Self::draining), for AMQP, which a partly isolated node cannot serve.
+    pub async fn draining_amqp(&self) -> Error {
+        self.node().draining_amqp().await
     }
 
     /// Resolves when the node begins to shut down.

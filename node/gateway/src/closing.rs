@@ -45,6 +45,8 @@ pub(crate) type CloseSignal = oneshot::Receiver<()>;
 pub enum Audience {
     /// Only applications, which try their next address if the port is closed.
     Applications,
+    /// Applications that use AMQP, which even a partly isolated node cannot serve.
+    AmqpApplications,
     /// Operators too, who must reach a node that is isolated or catching up.
     Operators,
 }
@@ -139,14 +141,17 @@ impl ClosableListener {
 
     async fn follow_state(&mut self) -> io::Result<()> {
         let state = *self.node.0.borrow();
-        if std::mem::replace(&mut self.state, state) != state && state >= ServingState::Isolated {
+        let (drains_from, closed_from) = match self.audience {
+            Audience::Applications => (ServingState::Isolated, ServingState::Isolated),
+            Audience::AmqpApplications => {
+                (ServingState::PartlyIsolated, ServingState::PartlyIsolated)
+            }
+            Audience::Operators => (ServingState::Isolated, ServingState::Removed),
+        };
+        if std::mem::replace(&mut self.state, state) != state && state >= drains_from {
             self.draining.0.append(&mut self.connections);
             self.draining.1 = Instant::now() + DRAIN_GRACE;
         }
-        let closed_from = match self.audience {
-            Audience::Applications => ServingState::Isolated,
-            Audience::Operators => ServingState::Removed,
-        };
         if state >= closed_from {
             self.socket = None;
         } else if self.socket.is_none() {
@@ -161,7 +166,7 @@ impl ClosableListener {
 
     /// Delays a connection while the node is catching up, so that its first calls do not fail.
     async fn admits(&self) -> bool {
-        if self.audience == Audience::Operators || self.state == ServingState::Serving {
+        if self.audience == Audience::Operators || self.state != ServingState::CatchingUp {
             return true;
         }
         let changed = self.node.clone().until(|state| state != ServingState::CatchingUp);

@@ -95,6 +95,6 @@ pub use self::retry::{RetryOutcome, RetryPolicy};
 pub use self::route::{
     Admission, ProposalFuture, ProposeOptions, QuorumShortfall, Retries, Router, Routing,
 };
-pub use self::serving::ServingState;
+pub use self::serving::{Isolation, ServingState};
 pub use self::tasks::{Tasks, spawn_for_request, task_output};
 pub use self::write_window::{WriteSlot, WriteWindow};

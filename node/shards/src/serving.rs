@@ -26,7 +26,10 @@ pub enum ServingState {
     Serving,
     /// The node has just started or returned, and has no catalog lease yet. New connections wait.
     CatchingUp,
-    /// The node can neither serve nor forward, while the other nodes probably have a quorum.
+    /// The node is cut off from the catalog's quorum, but not from that of some shard. It drains
+    /// only for AMQP, whose publishes all need the catalog.
+    PartlyIsolated,
+    /// The node can neither serve nor forward, while the other nodes may have a quorum.
     Isolated,
     /// The node is no longer a member of its cluster.
     Removed,
@@ -34,12 +37,40 @@ pub enum ServingState {
     Stopping,
 }
 
+/// The clients that a node sends elsewhere because it is cut off from the catalog's quorum.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Isolation {
+    /// None of them.
+    #[default]
+    None,
+    /// Those of AMQP; see [`ServingState::PartlyIsolated`].
+    Partial,
+    /// All of them; see [`ServingState::Isolated`].
+    Full,
+}
+
 impl ServingState {
-    /// Returns the error that sends a client to another node, if this one drains.
+    /// Whether the node is isolated, fully or partly.
+    #[must_use]
+    pub fn is_cut_off(self) -> bool {
+        matches!(self, Self::PartlyIsolated | Self::Isolated)
+    }
+
+    fn with_isolation(self, isolation: Isolation) -> Self {
+        let otherwise = if self.is_cut_off() { Self::CatchingUp } else { self };
+        match isolation {
+            Isolation::None => otherwise,
+            Isolation::Partial => otherwise.max(Self::PartlyIsolated),
+            Isolation::Full => otherwise.max(Self::Isolated),
+        }
+    }
+
+    /// Returns the error that sends a client to another node, if this one drains for any protocol.
     fn error(self) -> Option<Error> {
         let (code, reason) = match self {
             Self::Serving | Self::CatchingUp => return None,
             Self::Stopping => return Some(Error::stopping()),
+            Self::PartlyIsolated => (Code::NO_QUORUM, "is cut off from the catalog's quorum"),
             Self::Isolated => (Code::NO_QUORUM, "is cut off from the other nodes"),
             Self::Removed => (Code::NOT_READY, "has been removed from the cluster"),
         };
@@ -55,24 +86,28 @@ impl Node {
         self.serving.subscribe()
     }
 
-    /// Enters or leaves a state in which the node drains. Returns whether that is a change.
-    pub(crate) fn set_draining(&self, reason: ServingState, applies: bool) -> bool {
+    /// Changes the state, and returns whether the new one differs.
+    fn change_serving(&self, change: impl FnOnce(ServingState) -> ServingState) -> bool {
         self.serving.send_if_modified(|state| {
-            let next = match applies {
-                true => reason.max(*state),
-                false if *state == reason => ServingState::CatchingUp,
-                false => *state,
-            };
-            self.isolated.set((next == ServingState::Isolated).into());
-            self.router.set_isolated(next == ServingState::Isolated);
+            let next = change(*state);
+            self.isolated.set(next.is_cut_off().into());
+            self.router.set_isolated(next.is_cut_off());
             std::mem::replace(state, next) != next
         })
     }
 
-    /// Records whether this node is [isolated](ServingState::Isolated). Returns whether that is a
-    /// change.
-    pub fn set_isolated(&self, is_isolated: bool) -> bool {
-        self.set_draining(ServingState::Isolated, is_isolated)
+    /// Enters or leaves a state in which the node drains. Returns whether that is a change.
+    pub(crate) fn set_draining(&self, reason: ServingState, applies: bool) -> bool {
+        self.change_serving(|state| match applies {
+            true => reason.max(state),
+            false if state == reason => ServingState::CatchingUp,
+            false => state,
+        })
+    }
+
+    /// Records this node's isolation. Returns whether that is a change.
+    pub fn set_isolation(&self, isolation: Isolation) -> bool {
+        self.change_serving(|state| state.with_isolation(isolation))
     }
 
     /// Records whether this node is [removed](ServingState::Removed). Returns whether that is a
@@ -81,10 +116,11 @@ impl Node {
         self.set_draining(ServingState::Removed, is_removed)
     }
 
-    /// Whether this node is [isolated](ServingState::Isolated). Takes no lock.
+    /// Whether this node is fully [isolated](ServingState::Isolated). Takes no lock while the node
+    /// is not cut off.
     #[must_use]
     pub fn is_isolated(&self) -> bool {
-        self.router.is_isolated()
+        self.router.is_isolated() && *self.serving.borrow() == ServingState::Isolated
     }
 
     /// Whether shutdown has started.
@@ -98,6 +134,15 @@ impl Node {
     /// # Errors
     /// The retryable error that sends a client to another node.
     pub fn check_serving(&self) -> Result<(), Error> {
+        let state = *self.serving.borrow();
+        state.error().filter(|_| state >= ServingState::Isolated).map_or(Ok(()), Err)
+    }
+
+    /// Like [`check_serving`](Self::check_serving), for AMQP.
+    ///
+    /// # Errors
+    /// Also while the node is [partly isolated](ServingState::PartlyIsolated).
+    pub fn check_serving_amqp(&self) -> Result<(), Error> {
         self.serving.borrow().error().map_or(Ok(()), Err)
     }
 
@@ -114,6 +159,12 @@ impl Node {
     /// Resolves when the node drains, with the error that sends a client to another node.
     pub async fn draining(&self) -> Error {
         let state = self.reached(|state| state >= ServingState::Isolated).await;
+        state.error().expect("each of these states has an error")
+    }
+
+    /// Like [`draining`](Self::draining), for AMQP.
+    pub async fn draining_amqp(&self) -> Error {
+        let state = self.reached(|state| state >= ServingState::PartlyIsolated).await;
         state.error().expect("each of these states has an error")
     }
 
@@ -141,5 +192,24 @@ impl Node {
                 is_due
             });
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::ServingState::{CatchingUp, Isolated, PartlyIsolated, Removed, Serving, Stopping};
+    use super::*;
+
+    #[test]
+    fn an_isolation_can_change_its_degree_and_ends_with_catching_up() {
+        let next = |state: ServingState| {
+            [Isolation::None, Isolation::Partial, Isolation::Full]
+                .map(|it| state.with_isolation(it))
+        };
+        assert_eq!(next(Serving), [Serving, PartlyIsolated, Isolated]);
+        for state in [CatchingUp, PartlyIsolated, Isolated] {
+            assert_eq!(next(state), [CatchingUp, PartlyIsolated, Isolated]);
+        }
+        assert_eq!([Removed, Stopping].map(next), [[Removed; 3], [Stopping; 3]]);
     }
 }

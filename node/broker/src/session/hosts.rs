@@ -68,12 +68,15 @@ impl Session {
         OwnerState::parse(self.services.query(NodeId(node), query).await.as_deref())
     }
 
-    /// Checks that the node does not send its clients elsewhere.
+    /// Checks that the node does not send this protocol's clients elsewhere.
     ///
     /// # Errors
     /// The node is stopping, isolated or removed.
     pub fn check_serving(&self) -> Result<(), Error> {
-        self.services.node.check_serving()
+        match self.caller.protocol == Protocol::Amqp {
+            true => self.services.node.check_serving_amqp(),
+            false => self.services.node.check_serving(),
+        }
     }
 
     /// Returns a guard that delays the node's shutdown while it stores writes that no client would

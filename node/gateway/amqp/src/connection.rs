@@ -100,7 +100,7 @@ async fn serve(gateway: Arc<Gateway>, peer: PeerInfo, mut input: Input, mut writ
     let handshake = tokio::select! {
         biased;
         // Clients try their next address only if the handshake fails.
-        error = gateway.broker.draining() => Err(Termination::Lost(error.detail)),
+        error = gateway.broker.draining_amqp() => Err(Termination::Lost(error.detail)),
         handshake = handshake => handshake,
     };
     let end = match handshake {
@@ -171,7 +171,7 @@ async fn run(
         biased;
         finished = &mut finish => finished,
         // The client must not wait for the end of the isolation.
-        () = state.wait_for(|it| *it == ServingState::Isolated).map(drop) => {
+        () = state.wait_for(|it| it.is_cut_off()).map(drop) => {
             tokio::spawn(finish);
             false
         }
@@ -207,7 +207,7 @@ async fn drain(mut channels: Channels, mut state: watch::Receiver<ServingState>)
         // A full link can take minutes to store the backlog.
         let mut before = usize::MAX;
         while backlog.used() < before {
-            state.wait_for(|it| *it != ServingState::Isolated).map(drop).await;
+            state.wait_for(|it| !it.is_cut_off()).map(drop).await;
             before = backlog.used();
             sleep(DRAIN_TIMEOUT).await;
         }
@@ -224,7 +224,7 @@ async fn drain(mut channels: Channels, mut state: watch::Receiver<ServingState>)
 async fn interrupted(auth: &ConnectionAuth<'_>) -> (Termination, EndedBy) {
     tokio::select! {
         biased;
-        error = auth.gateway.broker.draining() => {
+        error = auth.gateway.broker.draining_amqp() => {
             let shutdown = "broker forced connection closure with reason 'shutdown'";
             let reason = if error.code == Code::STOPPING { shutdown } else { &error.detail };
             (forced(reason), EndedBy::Node)

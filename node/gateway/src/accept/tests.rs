@@ -139,6 +139,26 @@ async fn an_isolated_node_ends_all_connections_and_listens_only_for_operators() 
 }
 
 #[tokio::test]
+async fn a_partly_isolated_node_closes_only_the_port_and_connections_of_amqp() {
+    let state = watch::Sender::new(ServingState::Serving);
+    let (amqp, _) = serving(&state, Audience::AmqpApplications).await;
+    let (others, _) = serving(&state, Audience::Applications).await;
+    let (mut publisher, mut other) = (served(amqp).await.unwrap(), served(others).await.unwrap());
+
+    state.send_replace(ServingState::PartlyIsolated);
+    assert!(publisher.read_u8().await.is_err());
+    assert!(TcpStream::connect(amqp).await.is_err());
+    served(others).await.unwrap();
+    let read = tokio::time::timeout(Duration::from_millis(100), other.read_u8()).await;
+    assert!(read.is_err(), "the connection stays open: {read:?}");
+
+    state.send_replace(ServingState::Serving);
+    while served(amqp).await.is_err() {
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+}
+
+#[tokio::test]
 async fn a_stopping_node_closes_its_port_while_connections_finish() {
     let state = watch::Sender::new(ServingState::Serving);
     let (address, task) = serving(&state, Audience::Operators).await;

@@ -177,8 +177,8 @@ fn spawn_clients(
 fn audience(protocol: ListenProtocol) -> Audience {
     match protocol {
         ListenProtocol::Grpc | ListenProtocol::Management => Audience::Operators,
+        ListenProtocol::Amqp => Audience::AmqpApplications,
         ListenProtocol::Kafka
-        | ListenProtocol::Amqp
         | ListenProtocol::Sqs
         | ListenProtocol::Kurrentdb
         | ListenProtocol::Registry => Audience::Applications,

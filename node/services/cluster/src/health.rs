@@ -233,6 +233,7 @@ impl Cluster {
         self.0.shards.router.set_halted(halted.iter().map(|one| (one.shard, one.replica)));
         let mut late = Vec::from_iter(view.unreachable.keys().copied());
         late.retain(|node| self.0.raft.reachable(*node));
+        let heard = fitness::heard_nodes(&view.reports);
         let is_current = self.0.shards.catalog.is_current();
         let health = &self.0.health;
         let (issuers, demotions) = (health.issuers(), self.demotions());
@@ -247,7 +248,7 @@ impl Cluster {
             // A starting shard stores nothing, so its missing leader and replicas are no failure.
             let starting: Vec<_> =
                 seen.shards.extract_if(.., |shard| catalog.is_starting(shard.shard)).collect();
-            seen.problems = problems::find_problems(&seen, newest, &late);
+            seen.problems = problems::find_problems(&seen, newest, &late, &heard);
             fitness::add_problems(&mut seen, &view.reports, demotions);
             let lease = self.0.raft.write_lease();
             seen.problems.extend(fitness::lease_too_short(&seen, &view.reports, lease));

@@ -190,6 +190,8 @@ pub struct Start {
     pub options: Options,
     /// The setting `raft.free_bytes_append_min`.
     pub free_bytes_append_min: u64,
+    /// The setting `access.enabled`.
+    pub has_logins: bool,
     /// The node's replicas, and its copy of the catalog.
     pub shards: Arc<Node>,
     /// The storage engine that holds the node's identity.
@@ -212,6 +214,7 @@ struct Inner {
     initial_members: BTreeMap<NodeId, String>,
     options: Options,
     free_bytes_append_min: u64,
+    has_logins: bool,
     raft: RaftNode,
     engine: Arc<dyn Engine>,
     dialer: Arc<dyn Dialer>,
@@ -260,6 +263,7 @@ impl Cluster {
             initial_members: start.initial_members,
             options: start.options,
             free_bytes_append_min: start.free_bytes_append_min,
+            has_logins: start.has_logins,
             raft: start.shards.raft.clone(),
             engine: start.engine,
             dialer: start.dialer,

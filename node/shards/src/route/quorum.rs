@@ -36,6 +36,7 @@ pub(super) struct Quorums {
     /// For each shard, the leader on another node that last reported having no quorum, and when.
     reported: Mutex<BTreeMap<ShardId, (NodeId, Instant)>>,
     halted: Mutex<Halted>,
+    /// Whether this node is isolated, fully or partly.
     is_isolated: AtomicBool,
 }
 

@@ -20,6 +20,9 @@ const SLOW_NETWORK: (u64, u64) = (2, 100);
 pub(super) struct Evidence<'a> {
     pub(super) node: u32,
     pub(super) members: BTreeSet<u32>,
+    pub(super) catalog_voters: Vec<u32>,
+    /// The voters of each other shard.
+    pub(super) data_voters: Vec<Vec<u32>>,
     pub(super) own: &'a Fitness,
     /// The last report of each other member, with its age in milliseconds.
     pub(super) peers: BTreeMap<u32, (u64, &'a Fitness)>,
@@ -38,8 +41,13 @@ fn mutual_delay_ms(from: u32, link: &Link, report: Option<&Fitness>) -> u64 {
     inbound.map_or(link.delay_ms, |inbound| inbound.delay_ms.min(link.delay_ms))
 }
 
-fn is_silent(link: &Link) -> bool {
+/// Whether a link has been silent for so long that it does not work.
+pub(crate) fn is_silent(link: &Link) -> bool {
     link.silence_ms >= SILENCE_MAX_MS
+}
+
+fn has_quorum(voters: &[u32], is_in: impl Fn(u32) -> bool) -> bool {
+    voters.iter().filter(|voter| is_in(**voter)).count() * 2 > voters.len()
 }
 
 fn is_slow(delay_ms: u64, usual_ms: u64, (factor, margin_ms): (u64, u64)) -> bool {
@@ -47,7 +55,8 @@ fn is_slow(delay_ms: u64, usual_ms: u64, (factor, margin_ms): (u64, u64)) -> boo
 }
 
 impl Evidence<'_> {
-    fn recent(&self) -> impl Iterator<Item = (u32, u64, &Fitness)> {
+    /// Returns each peer that has a recent report, with the report's age and the report.
+    pub(super) fn recent(&self) -> impl Iterator<Item = (u32, u64, &Fitness)> {
         let recent = self.peers.iter().filter(|(_, (age_ms, _))| *age_ms < REPORT_TTL_MS);
         recent.map(|(node, (age_ms, report))| (*node, *age_ms, *report))
     }
@@ -84,21 +93,46 @@ impl Evidence<'_> {
         failed.map(|link| link.node).collect()
     }
 
-    /// Whether this node and those to which it has working links are no majority.
-    pub(super) fn is_in_minority(&self) -> bool {
-        let lost = self.lost_nodes().len();
-        lost > 0 && !self.is_majority(self.members.len() - lost)
+    /// Returns for how long this node's link to `node` has failed in either direction.
+    fn outage_to_ms(&self, node: u32) -> Option<u64> {
+        self.outage_ms(link_to(self.own, node)?)
     }
 
-    /// Returns the nodes to which this node has no working link, although a majority has one.
+    /// Returns this node and the members to which it has working links.
+    fn heard_nodes(&self) -> Vec<u32> {
+        self.members.iter().copied().filter(|node| self.outage_to_ms(*node).is_none()).collect()
+    }
+
+    /// Whether this node has no working links to a quorum of the catalog's voters. That does not
+    /// count in a majority of the nodes in which none has: its clients have nowhere better to go.
+    pub(super) fn is_in_minority(&self) -> bool {
+        let heard = self.heard_nodes();
+        heard.len() < self.members.len()
+            && !has_quorum(&self.catalog_voters, |voter| heard.contains(&voter))
+            && (!self.is_majority(heard.len()) || self.peer_hears_quorum())
+    }
+
+    /// Whether this node has working links to a quorum of any shard other than the catalog.
+    pub(super) fn hears_data_quorum(&self) -> bool {
+        let heard = self.heard_nodes();
+        self.data_voters.iter().any(|voters| has_quorum(voters, |voter| heard.contains(&voter)))
+    }
+
+    /// Counts the peers that have had a good link to `target` since this node's has failed.
+    fn reaching(&self, target: u32) -> usize {
+        let Some(outage_ms) = self.outage_to_ms(target) else { return 0 };
+        self.recent().filter(|peer| self.reaches(*peer, target, outage_ms)).count()
+    }
+
+    /// Returns the nodes to which this node has no working link, although a peer has one.
     pub(super) fn cut_nodes(&self) -> Vec<u32> {
-        let is_cut = |link: &Link| {
-            self.outage_ms(link).is_some_and(|outage_ms| {
-                let reaching = self.recent().filter(|it| self.reaches(*it, link.node, outage_ms));
-                self.is_majority(reaching.count() + 1)
-            })
-        };
-        self.links(self.own).filter(|link| is_cut(link)).map(|link| link.node).collect()
+        self.members.iter().copied().filter(|node| self.reaching(*node) > 0).collect()
+    }
+
+    /// Whether a lost node and the peers that reach it are a majority. Otherwise the fault is on
+    /// its side, and must not demote this node.
+    pub(super) fn is_reached_by_majority(&self, target: u32) -> bool {
+        self.is_majority(self.reaching(target) + 1)
     }
 
     /// Whether `node` responds to this node without a relay.
@@ -110,17 +144,25 @@ impl Evidence<'_> {
     pub(super) fn relay_to(&self, target: u32) -> Option<u32> {
         let silence_ms = link_to(self.own, target).filter(|link| is_silent(link))?.silence_ms;
         let relays = self.recent().filter(|peer @ (node, _, report)| {
-            self.is_direct_to(*node) && !report.stopping && self.reaches(*peer, target, silence_ms)
+            self.is_direct_to(*node)
+                && !report.stopping
+                && link_to(report, target).is_some_and(|link| !link.relayed)
+                && self.reaches(*peer, target, silence_ms)
         });
         let delay_ms = |node: &u32| link_to(self.own, *node).map(|link| link.delay_ms);
         relays.map(|(node, ..)| node).min_by_key(delay_ms)
+    }
+
+    /// Whether a link in a report of this age has had a response since an outage began here.
+    fn responded_since(&self, link: &Link, age_ms: u64, outage_ms: u64) -> bool {
+        let margin_ms = POLL_MARGIN_MS + 2 * self.round_trip_max_ms;
+        !is_silent(link) && link.silence_ms + age_ms + margin_ms < outage_ms
     }
 
     /// Whether a peer has had a good link to `target` since this node's link to it has failed.
     fn reaches(&self, peer: (u32, u64, &Fitness), target: u32, outage_ms: u64) -> bool {
         let (node, age_ms, report) = peer;
         let Some(link) = link_to(report, target) else { return false };
-        let margin_ms = POLL_MARGIN_MS + 2 * self.round_trip_max_ms;
         // Loss raises the delay above the shortest round trip, and distance does not.
         let usual_ms = link_to(self.own, node).map(|it| it.delay_ms).max(link.round_trip_ms);
         let last = self.peers.get(&target);
@@ -129,26 +171,53 @@ impl Evidence<'_> {
         let delay_ms = mutual_delay_ms(node, link, last.map(|(_, it)| *it));
         let delay_ms = delay_ms.max(slowness.map_or(0, |it| it.delay_ms));
         link.round_trip_ms.is_some()
-            && link.silence_ms + age_ms + margin_ms < outage_ms
-            && !is_silent(link)
-            && !link.relayed
+            && self.responded_since(link, age_ms, outage_ms)
             // All links of a lossy node fail in turn, which must not demote its peers in turn.
             && !is_slow(delay_ms, usual_ms.unwrap_or(0), SLOW_NETWORK)
             && self.reported_silence_ms(target, node).is_none()
     }
 
-    /// Whether the lost nodes probably have a quorum: in the last report from any of them, they
-    /// were a connected majority, and they have not closed their connections since.
-    pub(super) fn others_have_quorum(&self) -> bool {
+    /// Whether a peer has working links to the catalog's quorum. A voter that this node has lost
+    /// counts only if it has responded to that peer since.
+    fn peer_hears_quorum(&self) -> bool {
+        self.recent().any(|(node, age_ms, report)| {
+            let hears = |voter: u32| {
+                let outage_ms = self.outage_to_ms(voter).unwrap_or(u64::MAX);
+                link_to(report, voter).is_some_and(|it| self.responded_since(it, age_ms, outage_ms))
+            };
+            self.outage_to_ms(node).is_none()
+                && has_quorum(&self.catalog_voters, |voter| voter == node || hears(voter))
+        })
+    }
+
+    /// Whether the lost nodes probably have the catalog's quorum: in the last report from any of
+    /// them, its voters were connected, and they have not closed their connections since.
+    fn lost_nodes_have_quorum(&self) -> bool {
         let lost = self.lost_nodes();
-        let reports = self.peers.iter().filter(|(node, _)| lost.contains(node));
+        // A node that was cut off together with this one knows no more, unless it says so.
+        let reports = self.peers.iter().filter(|(node, (_, report))| {
+            lost.contains(node) && (!report.in_minority || report.others_have_quorum)
+        });
         let newest = reports.min_by_key(|(_, (age_ms, _))| *age_ms);
         let Some((sender, (_, report))) = newest else { return false };
-        let connected = self.links(report).filter(|link| !is_silent(link)).map(|link| link.node);
-        let may_run = |node: &u32| {
-            lost.contains(node) && link_to(self.own, *node).is_some_and(|link| !link.closed)
+        let may_run = |node: u32| {
+            (node == *sender || link_to(report, node).is_some_and(|link| !is_silent(link)))
+                && lost.contains(&node)
+                && link_to(self.own, node).is_some_and(|link| !link.closed)
         };
-        self.is_majority(connected.chain([*sender]).filter(may_run).count())
+        report.others_have_quorum || has_quorum(&self.catalog_voters, may_run)
+    }
+
+    /// Whether this node has its own evidence that other nodes have the catalog's quorum. Only
+    /// that is published, so that two nodes cannot keep an outdated belief alive in each other.
+    pub(super) fn has_seen_other_quorum(&self) -> bool {
+        self.peer_hears_quorum() || self.lost_nodes_have_quorum()
+    }
+
+    /// Whether other nodes probably have the catalog's quorum. A node that has started in a
+    /// minority learns that only from its peers.
+    pub(super) fn others_have_quorum(&self) -> bool {
+        self.has_seen_other_quorum() || self.recent().any(|(.., it)| it.others_have_quorum)
     }
 
     /// Compares the duration of this node's syncs with that of the others.
@@ -203,7 +272,7 @@ impl Evidence<'_> {
     }
 
     /// Returns the nodes that are demoted for relayed links: one end of each, and together with the
-    /// `slow` nodes at most a minority. All nodes choose alike, so the two ends need not agree.
+    /// `slow` nodes at most a minority. Nodes with the same reports choose alike.
     pub(super) fn relayed_nodes(&self, slow: &[u32]) -> Vec<u32> {
         let all = self.recent().map(|(node, _, it)| (node, it)).chain([(self.node, self.own)]);
         let mut links = BTreeSet::from_iter(all.flat_map(|(node, report)| {

@@ -5,12 +5,14 @@ use std::time::Duration;
 
 use kontiki_proto::node::Fitness;
 use kontiki_proto::node::fitness::Slowness;
+use kontiki_shards::Isolation;
 use kontiki_storage::id::NodeId;
 
 use super::overload::delays_link;
 use super::problems::{Problem, ProblemKind, format_list, problem};
 use super::survey::Reports;
 use crate::describe::{ClusterDescription, ShardDescription};
+use crate::fitness::is_silent;
 
 const RUNBOOK: &str = "docs/runbooks/unfit-node.md";
 
@@ -18,11 +20,25 @@ fn fitness_of(reports: &Reports, node: NodeId) -> Option<&Fitness> {
     reports.get(&node)?.fitness.as_ref()
 }
 
+/// Returns the nodes to which any reporting node has a working link.
+pub(super) fn heard_nodes(reports: &Reports) -> Vec<NodeId> {
+    let mut heard = BTreeSet::new();
+    for report in reports.values() {
+        for link in report.fitness.iter().flat_map(|fitness| &fitness.links) {
+            // The link to a node that has just exited is closed, but not silent yet.
+            if !is_silent(link) && !report.unreachable_nodes.contains(&link.node) {
+                heard.insert(NodeId(link.node));
+            }
+        }
+    }
+    heard.into_iter().collect()
+}
+
 /// Adds the problems of the `slow` nodes, of cut links, and of an isolated reporting node.
 pub(super) fn add_problems(
     description: &mut ClusterDescription,
     reports: &Reports,
-    (slow, is_isolated): (Vec<NodeId>, bool),
+    (slow, isolation): (Vec<NodeId>, Isolation),
 ) {
     let (own, problems) = (description.observer, &mut description.problems);
     let mut links = BTreeSet::new();
@@ -32,7 +48,7 @@ pub(super) fn add_problems(
         let cut = fitness.cut_nodes.iter().chain(relayed);
         links.extend(cut.map(|other| [node.min(NodeId(*other)), node.max(NodeId(*other))]));
     }
-    // The node at the other end is running, so the advice to restart or remove it would be wrong.
+    // The node at the other end is running, so the link is the problem.
     problems.retain(|it| {
         let is_running = |node: &NodeId| links.contains(&[own.min(*node), own.max(*node)]);
         it.kind != ProblemKind::NodeUnreachable || !it.nodes.iter().any(is_running)
@@ -47,14 +63,23 @@ pub(super) fn add_problems(
     }));
     let slowness = |node: NodeId| Some(slow_node(node, fitness_of(reports, node)?.slowness?));
     problems.extend(slow.into_iter().filter_map(slowness));
-    problems.extend(is_isolated.then(|| {
-        let text = format!("node {own} is isolated, and sends its clients to other nodes");
-        let advice = format!(
-            "repair its network. The other nodes probably have a quorum: ask one of them before \
-             you follow other advice ({RUNBOOK})"
-        );
-        Problem { nodes: vec![own], ..problem(ProblemKind::Isolated, text, advice) }
-    }));
+    problems.extend(isolated(own, isolation));
+}
+
+fn isolated(node: NodeId, isolation: Isolation) -> Option<Problem> {
+    let text = match isolation {
+        Isolation::None => return None,
+        Isolation::Partial => format!(
+            "node {node} is cut off from the catalog's quorum, and sends its AMQP clients to other \
+             nodes; it serves only the shards whose quorum it reaches"
+        ),
+        Isolation::Full => format!("node {node} is isolated, and sends its clients to other nodes"),
+    };
+    let advice = format!(
+        "repair the network. If the other nodes have a quorum, they serve its clients: ask one of \
+         them before you follow other advice ({RUNBOOK})"
+    );
+    Some(Problem { nodes: vec![node], ..problem(ProblemKind::Isolated, text, advice) })
 }
 
 fn slow_node(node: NodeId, slowness: Slowness) -> Problem {

@@ -1,5 +1,7 @@
 //! Descriptions of cluster problems, with advice for operators.
 
+mod unreachable;
+
 use std::fmt::{Display, Write as _};
 use std::time::Duration;
 
@@ -39,7 +41,7 @@ pub enum ProblemKind {
     UpgradeWaiting,
     /// A shard has no quorum, because its replicas have halted after a panic.
     ShardHalted,
-    /// The reporting node is cut off from the others, and sends its clients to them.
+    /// The reporting node is cut off from the catalog's quorum, and sends clients to other nodes.
     Isolated,
     /// Shards have no quorum, and cannot commit.
     NoQuorum,
@@ -239,17 +241,19 @@ pub struct Problem {
 }
 
 /// Returns all problems, most severe first. `newest` is the highest feature level that all nodes
-/// support. The `late` nodes are connected, but have sent no recent status.
+/// support. The `late` nodes are connected, but have sent no recent status. The `heard` nodes
+/// have a working link from a reachable node.
 pub(super) fn find_problems(
     description: &ClusterDescription,
     newest: u32,
     late: &[NodeId],
+    heard: &[NodeId],
 ) -> Vec<Problem> {
     let mut problems = Vec::new();
-    quorum_problems(description, late, &mut problems);
+    unreachable::quorum_problems(description, late, heard, &mut problems);
     shard_problems(description, &mut problems);
     let members = description.nodes.iter().filter(|node| node.state != NodeState::Removed);
-    members.for_each(|node| node_problems(node, description, late, &mut problems));
+    members.for_each(|node| node_problems(node, description, late, heard, &mut problems));
     if newest > description.feature_level {
         let text = format!(
             "all nodes support feature level {newest}, but the cluster is at level {}",
@@ -363,38 +367,6 @@ impl AffectedShards {
     }
 }
 
-/// Reports the shards without a quorum. Only those that have lost too many connections or replicas
-/// get the advice for a disaster.
-fn quorum_problems(description: &ClusterDescription, late: &[NodeId], problems: &mut Vec<Problem>) {
-    let lacks_quorum = |shard: &ShardDescription| !shard.has_quorum && !shard.is_halted();
-    let is_slow = |shard: &ShardDescription| {
-        let states = shard.replicas.iter().map(|replica| replica.state);
-        let failed =
-            states.filter(|it| matches!(it, ReplicaState::Halted | ReplicaState::Rebuilding));
-        let disconnected = shard.unreachable_nodes().filter(|node| !late.contains(node)).count();
-        2 * (failed.count() + disconnected) < shard.replicas.len()
-    };
-    if let Some(mut group) =
-        AffectedShards::matching(description, |it| lacks_quorum(it) && !is_slow(it))
-    {
-        group.unreachable.retain(|node| !late.contains(node));
-        let has = group.text("has", "have");
-        let text = format!("{has} no quorum: too many nodes are unreachable");
-        let advice = format!(
-            "restart {}, or repair the network; these shards cannot be read or written until \
-             enough nodes are reachable with their data. {RECOVER}",
-            format_list("node", &group.unreachable)
-        );
-        problems.push(group.problem(ProblemKind::NoQuorum, text, advice));
-    }
-    if let Some(group) = AffectedShards::matching(description, |it| lacks_quorum(it) && is_slow(it))
-    {
-        let has = group.text("has", "have");
-        let text = format!("{has} no quorum: enough nodes are connected, but they respond late");
-        problems.push(group.problem(ProblemKind::NoQuorum, text, FIND_SHORTAGE));
-    }
-}
-
 fn shard_problems(description: &ClusterDescription, problems: &mut Vec<Problem>) {
     if let Some(group) =
         AffectedShards::matching(description, |shard| shard.has_quorum && shard.leader.is_none())
@@ -432,6 +404,7 @@ fn node_problems(
     node: &NodeDescription,
     description: &ClusterDescription,
     late: &[NodeId],
+    heard: &[NodeId],
     problems: &mut Vec<Problem>,
 ) {
     let id = node.node;
@@ -443,19 +416,7 @@ fn node_problems(
         add(ProblemKind::NoResponse, text, FIND_SHORTAGE.to_owned());
     } else if !node.reachable {
         let text = format!("node {id} ({}) is unreachable", node.peer_address);
-        let is_needed = |shard: &ShardDescription| {
-            !shard.has_quorum && (shard.shard == ShardId::CATALOG || shard.voters.contains(&id))
-        };
-        let advice = if description.shards.iter().any(is_needed) {
-            "restart the node with its data, or repair the network; it cannot be removed or \
-             replaced while shards have no quorum"
-                .to_owned()
-        } else {
-            format!(
-                "restart the node, or repair the network; if the node is permanently lost, run \
-                 `kontiki cluster remove-node {id}` (in a three-node cluster, add a new node first)"
-            )
-        };
+        let advice = unreachable::node_advice(id, description, heard.contains(&id));
         add(ProblemKind::NodeUnreachable, text, advice);
     }
     if node.disk_stalled {

@@ -280,9 +280,9 @@ impl Queues {
             || self.queue_settings(location.partition).is_some_and(|it| it.auto_delete);
         if !state.is_stored() && auto_deletes() {
             // Such a leader would delete the queue, although the client may reconnect elsewhere.
-            self.node.check_serving()?;
+            self.node.check_serving_amqp()?;
         }
-        let may_reconnect = departure.may_reconnect || self.node.check_serving().is_err();
+        let may_reconnect = departure.may_reconnect || self.node.check_serving_amqp().is_err();
         let release = departure.release;
         let wire = wire::Attachment { release, may_reconnect, ..self.to_wire(consumer, &state) };
         let event =

@@ -46,6 +46,8 @@ impl Nodes {
         Evidence {
             node,
             members: self.0.keys().copied().collect(),
+            catalog_voters: self.0.keys().copied().collect(),
+            data_voters: Vec::new(),
             own: &self.0[&node].1,
             peers: others.map(|(other, (age_ms, report))| (*other, (*age_ms, report))).collect(),
             round_trip_max_ms: 0,
@@ -56,8 +58,11 @@ impl Nodes {
         self.0.keys().map(|node| judge(&self.seen_by(*node))).collect()
     }
 
+    /// Returns the cuts that demote each node unless they are relayed.
     fn cuts(&self) -> Vec<Vec<u32>> {
-        self.each(|it| it.cut_nodes())
+        self.each(|it| {
+            it.cut_nodes().into_iter().filter(|node| it.is_reached_by_majority(*node)).collect()
+        })
     }
 
     fn slow(&self) -> Vec<bool> {
@@ -88,6 +93,34 @@ fn a_silent_link_is_relayed_by_a_node_with_direct_links_to_both_ends() {
     assert_eq!(nodes.seen_by(1).relay_to(2), Some(5));
     nodes.report(5).stopping = true;
     assert_eq!(nodes.seen_by(1).relay_to(2), None);
+}
+
+#[test]
+fn one_peer_that_reaches_a_node_is_enough_for_a_relay_but_not_for_a_demotion() {
+    let mut nodes = Nodes::new(5);
+    for (one, other) in [(1, 4), (1, 5), (2, 4), (2, 5)] {
+        nodes.cut(one, other);
+    }
+    // Node 1 gets no reports from the other zone.
+    (nodes.0.get_mut(&4).unwrap().0, nodes.0.get_mut(&5).unwrap().0) = (6_000, 6_000);
+    let evidence = nodes.seen_by(1);
+    assert_eq!((evidence.cut_nodes(), evidence.relay_to(4)), (vec![4, 5], Some(3)));
+    assert!(!evidence.is_reached_by_majority(4));
+}
+
+#[test]
+fn a_majority_is_in_the_minority_only_if_a_peer_still_hears_the_catalogs_quorum() {
+    let mut nodes = Nodes::new(5);
+    let is_in_minority = |nodes: &Nodes| {
+        Evidence { catalog_voters: vec![1, 2, 3], ..nodes.seen_by(5) }.is_in_minority()
+    };
+    for (from, to) in [(4, 1), (4, 2), (5, 1), (5, 2)] {
+        nodes.silence(from, to, 4_000);
+    }
+    assert!(is_in_minority(&nodes));
+    // The report of node 3 may be from before nodes 1 and 2 failed.
+    nodes.0.get_mut(&3).unwrap().0 = 2_500;
+    assert!(!is_in_minority(&nodes));
 }
 
 #[test]

@@ -2,9 +2,11 @@
 
 use kontiki_proto::node::fitness::{Link, Slowness};
 use kontiki_proto::node::{Fitness, StatusResponse};
+use kontiki_shards::Isolation;
 
 use super::*;
 use crate::describe::{DiskSpace, ReplicaDescription};
+use crate::fitness::tests::model::{Graph, Random, has_quorum};
 use crate::health::{Reports, fitness};
 
 fn node(node: u32) -> NodeDescription {
@@ -69,7 +71,7 @@ fn cluster() -> ClusterDescription {
 }
 
 fn texts(description: &ClusterDescription) -> Vec<String> {
-    find_problems(description, 3, &[]).into_iter().map(|problem| problem.text).collect()
+    find_problems(description, 3, &[], &[]).into_iter().map(|problem| problem.text).collect()
 }
 
 #[test]
@@ -96,7 +98,7 @@ fn losing_two_of_three_nodes_reports_no_quorum_with_advice() {
     ];
     assert_eq!(texts(&description), expected);
     assert!(!description.is_healthy());
-    let problems = find_problems(&description, 3, &[]);
+    let problems = find_problems(&description, 3, &[], &[]);
     assert!(problems[0].advice.starts_with("restart nodes 2 and 3,"), "{problems:?}");
     assert!(problems[0].advice.contains("`kontiki recover`"), "{problems:?}");
     assert!(problems.iter().all(|it| !it.advice.contains("remove-node")), "{problems:?}");
@@ -133,10 +135,10 @@ fn all_problems_are_reported_most_severe_first() {
 
 #[test]
 fn a_level_that_all_nodes_support_can_be_raised() {
-    let problems = find_problems(&cluster(), 4, &[]);
+    let problems = find_problems(&cluster(), 4, &[], &[]);
     assert_eq!(problems.len(), 1);
     assert!(problems[0].advice.contains("raise-feature-level"), "{problems:?}");
-    assert_eq!(find_problems(&cluster(), 2, &[]), []);
+    assert_eq!(find_problems(&cluster(), 2, &[], &[]), []);
 }
 
 #[test]
@@ -164,7 +166,7 @@ fn reachable_nodes_without_data_get_the_advice_to_recover_and_not_to_wait() {
     let mut description = cluster();
     description.shards[1].leader = None;
     let advice = |description: &ClusterDescription| -> Vec<String> {
-        find_problems(description, 3, &[]).into_iter().map(|problem| problem.advice).collect()
+        find_problems(description, 3, &[], &[]).into_iter().map(|problem| problem.advice).collect()
     };
     assert!(advice(&description)[0].starts_with("wait"));
     description.shards[1].replicas[0].state = ReplicaState::Rebuilding;
@@ -241,7 +243,7 @@ fn slow_nodes_are_not_unreachable_and_get_no_advice_for_a_disaster() {
     (description.shards[1].has_quorum, description.shards[1].leader) = (false, None);
     let mut late = Vec::new();
     for at in 0..3 {
-        let problems = find_problems(&description, 3, &late);
+        let problems = find_problems(&description, 3, &late, &[]);
         assert_eq!((problems[0].kind, problems.len()), (ProblemKind::NoQuorum, 1 + at));
         for problem in problems {
             assert!(problem.text.contains("connected, but"), "{problem:?}");
@@ -253,8 +255,8 @@ fn slow_nodes_are_not_unreachable_and_get_no_advice_for_a_disaster() {
     }
     let mut emptied = description.clone();
     emptied.shards[1].replicas[1].state = ReplicaState::Rebuilding;
-    assert!(find_problems(&emptied, 3, &late[..2])[0].advice.contains(RECOVER));
-    let problems = find_problems(&description, 3, &late[..1]);
+    assert!(find_problems(&emptied, 3, &late[..2], &[])[0].advice.contains(RECOVER));
+    let problems = find_problems(&description, 3, &late[..1], &[]);
     assert!(problems[0].advice.starts_with("restart nodes 2 and 3,"), "{problems:?}");
 }
 
@@ -286,17 +288,91 @@ fn a_cut_link_is_named_instead_of_its_far_end_and_a_slow_node_only_warns() {
     let slowness = Some(Slowness { disk: true, delay_ms: 400, usual_ms: 5, since_ms: 0 });
     let reports = reports_with(Fitness { slowness, ..Fitness::default() });
     let mut description = cluster();
-    fitness::add_problems(&mut description, &reports, (vec![NodeId(1)], false));
+    fitness::add_problems(&mut description, &reports, (vec![NodeId(1)], Isolation::None));
     let expected = "node 1 is slow, and gives up its leaderships: its syncs take 400 ms, and those \
                     of most nodes 5 ms";
     assert_eq!(description.problems[0].text, expected);
     assert!(description.is_healthy());
 
     description.nodes[1].reachable = false;
-    description.problems = find_problems(&description, 3, &[]);
+    description.problems = find_problems(&description, 3, &[], &[]);
     let reports = reports_with(Fitness { cut_nodes: vec![2], ..Fitness::default() });
-    fitness::add_problems(&mut description, &reports, (Vec::new(), false));
+    fitness::add_problems(&mut description, &reports, (Vec::new(), Isolation::None));
     let texts = Vec::from_iter(description.problems.iter().map(|it| it.text.as_str()));
     assert_eq!(texts, ["the link between nodes 1 and 2 does not work"]);
     assert!(!description.is_healthy());
+}
+
+#[test]
+fn an_isolated_node_does_not_claim_that_the_others_have_a_quorum() {
+    for isolation in [Isolation::Partial, Isolation::Full] {
+        let mut description = cluster();
+        fitness::add_problems(&mut description, &Reports::new(), (Vec::new(), isolation));
+        let problem = &description.problems[0];
+        assert_eq!(problem.kind, ProblemKind::Isolated);
+        assert_eq!(problem.text.contains("AMQP"), isolation == Isolation::Partial);
+        assert!(problem.advice.contains("If the other nodes have a quorum"), "{problem:?}");
+    }
+}
+
+#[test]
+fn a_node_that_has_just_exited_is_not_heard() {
+    let links = [2, 3].map(|node| Link { node, ..Link::default() }).to_vec();
+    let fitness = Some(Fitness { links, ..Fitness::default() });
+    let report = StatusResponse { fitness, unreachable_nodes: vec![3], ..Default::default() };
+    assert_eq!(
+        fitness::heard_nodes(&Reports::from([(NodeId(1), std::sync::Arc::new(report))])),
+        [NodeId(2)]
+    );
+}
+
+/// Returns the problems that node 1 reports while no link is relayed, which is the worst case.
+fn problems_of(graph: &Graph) -> Vec<Problem> {
+    let is_reachable = |id: u32| graph.is_direct(1, id);
+    let mut reports = Reports::new();
+    for from in graph.nodes.iter().copied().filter(|id| is_reachable(*id)) {
+        let silence_ms = |to: u32| if graph.is_direct(from, to) { 500 } else { 6_000 };
+        let peers = graph.nodes.iter().copied().filter(|to| *to != from);
+        let links =
+            peers.map(|to| Link { node: to, silence_ms: silence_ms(to), ..Link::default() });
+        let fitness = Some(Fitness { links: links.collect(), ..Fitness::default() });
+        reports.insert(NodeId(from), StatusResponse { fitness, ..Default::default() }.into());
+    }
+    let replica = |id: &u32| ReplicaDescription {
+        node: NodeId(*id),
+        state: if is_reachable(*id) { ReplicaState::CaughtUp } else { ReplicaState::Unreachable },
+    };
+    let shards = (0..).zip(&graph.shards).map(|(id, voters)| ShardDescription {
+        voters: voters.iter().copied().map(NodeId).collect(),
+        replicas: voters.iter().map(replica).collect(),
+        has_quorum: has_quorum(voters, is_reachable),
+        ..shard(id)
+    });
+    let describe = |id: &u32| NodeDescription { reachable: is_reachable(*id), ..node(*id) };
+    let nodes = graph.nodes.iter().map(describe).collect();
+    let description = ClusterDescription { nodes, shards: shards.collect(), ..cluster() };
+    find_problems(&description, 3, &[], &fitness::heard_nodes(&reports))
+}
+
+#[test]
+fn on_generated_graphs_a_restart_is_advised_only_for_nodes_that_no_reachable_node_hears() {
+    let mut counts = [0, 0];
+    for seed in 0..1_000 {
+        let mut random = Random(seed);
+        let mut graph = Graph::generate(&mut random);
+        (0..2).for_each(|_| graph.add_fault(&mut random));
+        for problem in problems_of(&graph) {
+            let restart = problem.advice.strip_prefix("restart ");
+            let named = restart.and_then(|it| it.split_once(", or repair")).map(|(named, _)| named);
+            for id in &problem.nodes {
+                let is_advised = named
+                    .is_some_and(|it| it.starts_with("the node") || it.contains(&id.to_string()));
+                if matches!(problem.kind, ProblemKind::NoQuorum | ProblemKind::NodeUnreachable) {
+                    assert_eq!(is_advised, !graph.is_connected(1, id.0), "{seed}: {problem:?}");
+                    counts[usize::from(is_advised)] += 1;
+                }
+            }
+        }
+    }
+    assert!(counts.iter().all(|count| *count > 100), "{counts:?}");
 }
