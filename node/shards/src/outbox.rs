@@ -13,6 +13,7 @@ mod turns;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
+use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -24,7 +25,7 @@ use kontiki_raft::SendWindow;
 use prometheus_client::metrics::counter::Counter;
 use prost::Message as _;
 use tokio::sync::{Notify, watch};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use self::turns::{Charge, Class, Ticket, Turns};
 use crate::error::{Code, Error, Kind};
@@ -40,6 +41,8 @@ const BACKLOG_BYTES_MAX: u64 = 16 << 20;
 const TICK_INTERVAL: Duration = Duration::from_secs(1);
 /// A response that waits this long shows that the link is full.
 const DELAY_MIN: Duration = Duration::from_millis(50);
+/// How long a read keeps its turns while it waits for the disk.
+const LOADING_HOLD_MAX: Duration = Duration::from_millis(250);
 /// The time after which a reader should retry if its turn has not come.
 const RETRY_AFTER_MS: u32 = 100;
 
@@ -355,6 +358,19 @@ impl Drop for Reservation {
         state.turns.release(self.ticket, self.charge);
         state.grant_turns();
     }
+}
+
+/// Waits for the records of a response. A slow disk must not block the link for other readers, so
+/// `release` then gives up the turns.
+pub async fn release_if_slow<F: Future>(
+    mut loading: Pin<&mut F>,
+    release: impl FnOnce(),
+) -> F::Output {
+    if let Ok(loaded) = timeout(LOADING_HOLD_MAX, loading.as_mut()).await {
+        return loaded;
+    }
+    release();
+    loading.await
 }
 
 /// Whether a response of `bytes` may be sent on reservations of `reserved`, which are estimates.

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use kontiki_raft::Shard;
 use kontiki_shards::leader_read::{ReadContext, ReadOutput, StorageResult, deleted_error};
+use kontiki_shards::outbox::release_if_slow;
 use kontiki_shards::wire::{
     Consumer, DeliveredMessage, Peek, QueueConsumers, QueueCounts, Receive, Response,
 };
@@ -173,7 +174,7 @@ async fn poll(
         let flow = receive.flow.as_ref().filter(|_| !leased.is_retry());
         let limit = link::response_bytes_max(reading, flow, &leased);
         let loading = load(reading, queue, delivered, Some(limit));
-        let loaded = link::release_turns_if_slow(&mut leased, pin!(loading)).await;
+        let loaded = release_if_slow(pin!(loading), || leased.turns.clear()).await;
         if !loaded.as_ref().is_ok_and(|it| it.messages.len() == leased.grants().len()) {
             reading.check_hosted([queue]).await?;
         }

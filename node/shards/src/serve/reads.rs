@@ -1,6 +1,7 @@
 //! Serves the reads of other nodes: single calls, and the stream that has an [`Outbox`].
 
 use std::panic::{AssertUnwindSafe, resume_unwind};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -130,9 +131,11 @@ impl Node {
         flow: &Flow,
     ) -> Result<ReadOutput, Error> {
         let until = Instant::now() + Duration::from_millis(request.wait_ms().into());
-        let (mut bytes_max, mut turn) = (flow.room(), None);
+        let mut bytes_max = if request.is_filtered() { u64::MAX } else { flow.room() };
+        let mut turn = None;
         loop {
-            let output = self.dispatch_read(shard, request.cut_to(bytes_max), deadline).await?;
+            let reading = self.dispatch_read(shard, request.cut_to(bytes_max), deadline);
+            let output = outbox::release_if_slow(pin!(reading), || turn = None).await?;
             let bytes = payload_bytes(&output.payloads);
             let reserved = turn.take().as_ref().map_or(0, outbox::Reservation::bytes);
             if bytes <= UNRESERVED_BYTES_MAX

@@ -16,6 +16,11 @@ impl Request {
         )
     }
 
+    /// Whether a cut limits the records that are examined, of which only a few may be sent.
+    pub(crate) fn is_filtered(&self) -> bool {
+        matches!(self, Self::Select(select) if select.filter.is_some())
+    }
+
     /// Returns the queue or partition against whose share of the link the response counts.
     #[expect(clippy::wildcard_enum_match_arm, reason = "most requests read no records")]
     pub(crate) fn first_partition(&self) -> Option<u64> {

@@ -23,7 +23,7 @@ use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use kontiki_shards::Error;
-use kontiki_shards::outbox::{Reservation, full_link_error};
+use kontiki_shards::outbox::Reservation;
 use kontiki_state::queue::Grant;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -149,14 +149,7 @@ impl Scheduler {
 
     /// Ends a poll's wait for a turn on the link to its node.
     pub(crate) fn give_up(&mut self, id: u64) {
-        // Without a wait time, an empty response would mean that the queue is empty.
-        let is_refused =
-            |it: &Receiver| it.params.wanted.polls && it.requested == 0 && self.links.blocks(it);
-        if self.receivers.get(&id).is_some_and(is_refused) {
-            self.fail(id, full_link_error());
-        } else {
-            self.update(id, |receiver| receiver.has_given_up = true);
-        }
+        self.update(id, |receiver| receiver.has_given_up = true);
     }
 
     /// Takes the turns for the leases that [`poll_leases`](Self::poll_leases) has just returned.

@@ -1,7 +1,6 @@
 //! Fits a response into its queue's turn on the link to another node. The scheduler has reserved
 //! that turn from an estimate of the messages' size.
 
-use std::pin::Pin;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -9,15 +8,13 @@ use kontiki_shards::leader_read::ReadContext;
 use kontiki_shards::outbox::{Flow, Reservation, is_covered, payload_bytes, turn_deadline};
 use kontiki_shards::wire::Receive;
 use kontiki_storage::id::PartitionId;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 use crate::delivery::leased::LeaseGuard;
 use crate::state::Queues;
 
 /// How long messages that are larger than estimated stay leased while they wait for another turn.
 const LEASED_WAIT_MAX: Duration = Duration::from_secs(1);
-/// How long messages keep their turns while they are read from the disk.
-const LOADING_HOLD_MAX: Duration = Duration::from_millis(250);
 /// How long even a long poll with a shorter wait time waits for its turn.
 const POLL_TURN_WAIT_MIN: Duration = Duration::from_secs(2);
 
@@ -45,20 +42,6 @@ pub(super) fn response_bytes_max(
 ) -> u64 {
     let limit = reading.node.options.queues.receive_bytes_max as u64;
     flow.map_or(limit, |flow| limit.min(flow.room().max(2 * reserved_bytes(leases))))
-}
-
-/// Waits for the messages of `leases`. A slow disk must not block the link for other queues.
-pub(super) async fn release_turns_if_slow<F: Future>(
-    leases: &mut LeaseGuard,
-    mut loading: Pin<&mut F>,
-) -> F::Output {
-    if !leases.turns.is_empty()
-        && let Ok(loaded) = timeout(LOADING_HOLD_MAX, loading.as_mut()).await
-    {
-        return loaded;
-    }
-    leases.turns.clear();
-    loading.await
 }
 
 /// Uses up the turns of `leases` for a response with `count` messages. Returns whether they cover

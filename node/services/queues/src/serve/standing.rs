@@ -4,6 +4,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use kontiki_shards::leader_read::{ReadContext, ReadOutput};
+use kontiki_shards::outbox::release_if_slow;
 use kontiki_shards::standing::{Credit, DeliverySender};
 use kontiki_shards::wire::Response;
 use kontiki_shards::{Code, Error, Kind};
@@ -140,7 +141,11 @@ impl StandingReceive<'_> {
         loop {
             let delivered = self.unsent.grants()[..wanted].iter().map(to_delivered).collect();
             let loading = load(reading, queue, delivered, Some(limit));
-            let loaded = link::release_turns_if_slow(&mut self.unsent, pin!(loading)).await;
+            let release = || {
+                self.receive.stall();
+                self.unsent.turns.clear();
+            };
+            let loaded = release_if_slow(pin!(loading), release).await;
             let grants = &self.unsent.grants()[..wanted];
             if !loaded.as_ref().is_ok_and(|it| it.messages.len() == grants.len()) {
                 reading.check_hosted([queue]).await?;

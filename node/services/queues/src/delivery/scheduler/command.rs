@@ -102,14 +102,10 @@ impl Scheduler {
             self.in_flight.iter_mut().take_while(|it| it.submitted_at + TURN_HOLD_MAX <= now);
         late.for_each(InFlightCommand::release_turns);
         self.links.collect();
-        let command = self.observed.and_then(|observed| self.advance(observed, now));
-        if command.is_none() {
+        let Some(observed) = self.observed else {
             self.links.release_unused();
-        }
-        command
-    }
-
-    fn advance(&mut self, observed: u64, now: Instant) -> Option<LeaseCommand> {
+            return None;
+        };
         self.held_priority.take_if(|(_, until)| *until <= now);
         self.priorities_until.take_if(|until| *until <= now);
         self.finish_due(observed, |this, it| {
@@ -117,6 +113,12 @@ impl Scheduler {
         });
         let (is_waiting, claimed) = (self.must_wait(), self.claimed());
         let (command, is_partial) = if is_waiting { (None, true) } else { self.build(now, false) };
+        // A turn that has come waits for the command in flight, unless that is late.
+        let turns_end_at = self.in_flight.front().map(|it| it.submitted_at + TURN_HOLD_MAX);
+        let turns_end_at = turns_end_at.filter(|at| is_waiting && now < *at);
+        if turns_end_at.is_none() {
+            self.links.release_unused();
+        }
         // The messages that earlier commands have claimed may turn out to be left over.
         let is_empty = self.queue.available == 0 || self.is_exhausted();
         let is_dealt = !is_partial && claimed == 0 || is_empty;
@@ -128,7 +130,9 @@ impl Scheduler {
         });
         let may_be_awaited = self.held_priority.is_some() || !self.absent.is_empty();
         let is_held = !is_waiting && may_be_awaited && self.leasable() > 0;
-        self.recheck_at = is_held.then(|| now + PRIORITY_GRACE);
+        self.recheck_at = is_held
+            .then(|| now + PRIORITY_GRACE)
+            .or(turns_end_at.filter(|_| self.links.has_unused()));
         command
     }
 
@@ -193,10 +197,11 @@ impl Scheduler {
 
     fn shares(&self, links: &Links, bounds: Bounds, now: Instant) -> (Vec<Share<'_>>, bool) {
         let all = self.order.iter().map(|rank| &self.receivers[&rank.id]);
-        let servable = all.filter(|receiver| self.may_serve(receiver) && !links.blocks(receiver));
+        let servable = all.filter(|receiver| self.may_serve(receiver));
         if !self.queue.is_single_active {
-            return deal(servable, bounds, now);
+            return deal(servable, links, bounds, now);
         }
+        let servable = servable.filter(|receiver| !links.blocks(receiver));
         // Only `apply` knows which of them is active, so each asks for all messages.
         let share = |receiver| {
             let room = Receiver::room(receiver, bounds.unsent_max);

@@ -3,6 +3,7 @@
 use kontiki_shards::outbox::Reservation;
 use tokio::time::Instant;
 
+use super::links::Links;
 use super::receiver::{ReceiveKind, Receiver};
 use crate::limits::MESSAGES_MAX;
 
@@ -40,6 +41,7 @@ pub(super) struct Bounds {
 /// for a consumer that is about to poll again.
 pub(super) fn deal<'a>(
     receivers: impl Iterator<Item = &'a Receiver>,
+    links: &Links,
     Bounds { mut supply, mut leases_max, unsent_max }: Bounds,
     now: Instant,
 ) -> (Vec<Share<'a>>, bool) {
@@ -64,7 +66,7 @@ pub(super) fn deal<'a>(
             // Lower priorities get only what exceeds the credit, even the part that must wait.
             let is_entitled = receiver.reports_credit() && (is_awaited || receiver.is_open());
             credit += if is_entitled { receiver.credit() } else { room };
-            if room > 0 {
+            if room > 0 && !links.blocks(receiver) {
                 first_round += if receiver.params.kind == ReceiveKind::Greedy { room } else { 1 };
                 free -= usize::from(!is_awaited);
                 level.push(Share::new(receiver, room, 0));

@@ -75,6 +75,10 @@ impl Links {
         None
     }
 
+    pub(super) fn has_unused(&self) -> bool {
+        !self.granted.is_empty()
+    }
+
     /// Leaves the turns that no command has used to other queues.
     pub(super) fn release_unused(&mut self) {
         self.granted.clear();
