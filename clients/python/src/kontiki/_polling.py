@@ -315,7 +315,8 @@ class BaseConsumer(ABC):
             # Even without `auto_commit`, so that a rebalance waits for the commits in progress.
             await self._in_turn(commit)
         except KontikiError as error:
-            if isinstance(error, DeniedError | InvalidError):
+            is_full = error.code == _codes.PERMANENT_GROUPS_LIMIT
+            if is_full or isinstance(error, DeniedError | InvalidError):
                 raise
             logger.warning("failed to commit, so records may be read again: %s", error)
         self._commit_at, fetcher.has_new_starts = time.monotonic() + _COMMIT_SECONDS, False

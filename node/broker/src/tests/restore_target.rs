@@ -86,7 +86,8 @@ async fn neither_an_unfinished_restore_nor_a_standby_passes_for_an_empty_cluster
 #[tokio::test(start_paused = true)]
 async fn a_standby_follows_the_oldest_backups_only_if_its_promotion_spares_their_messages() {
     let (floor, newest) = (FeatureLevel::FLOOR, FeatureLevel::NEWEST);
-    for (newest, backup_level, follows) in [(floor, 2, false), (floor, 3, true), (newest, 2, true)]
+    for (newest, backup_level, follows) in
+        [(floor, 0, true), (floor, 2, false), (floor, 3, true), (newest, 2, true)]
     {
         let features = FeatureRange { newest, ..FeatureRange::THIS_RELEASE };
         let standby = Box::pin(node_of_release(features, Disk::new(), Options::default())).await;

@@ -270,8 +270,10 @@ impl Channels {
         // the connection reads the rest of them, so waiting could deadlock.
         if self.incomplete.used() > 0 {
             let share = self.conn.memory.try_reserve(cost, Purpose::Request);
+            // If these messages can never fit together, a retry would fail in the same way.
+            let total = cost + self.incomplete.used();
             return share
-                .ok_or_else(|| self.conn.memory.limit_error(cost, Purpose::Request).into());
+                .ok_or_else(|| self.conn.memory.limit_error(total, Purpose::Request).into());
         }
         self.flush().await;
         let mut blocked = None;

@@ -151,7 +151,7 @@ async fn handle_request(
     }
     if !commit.is_empty() {
         let offsets = commit.into_iter().map(wire::offset_from_wire).collect();
-        let failures = self::commit(service, member, offsets).await;
+        let failures = self::commit(service, member, offsets).await?;
         let committed = Some(Committed { commit_id, failures });
         // Ignore a send error: the loop that calls this function notices when the client has
         // disconnected.
@@ -166,7 +166,11 @@ async fn handle_request(
 
 /// Commits the offsets of partitions that the member owns. Returns an error for each offset that
 /// was not committed.
-async fn commit(service: &Service, member: &mut Membership, offsets: Vec<Offset>) -> Vec<Failure> {
+async fn commit(
+    service: &Service,
+    member: &mut Membership,
+    offsets: Vec<Offset>,
+) -> Result<Vec<Failure>, Error> {
     let mut failures = Vec::new();
     let mut fail = |(topic, partition): (String, u32), error: Error| {
         failures.push(Failure { topic, partition, error: Some(service.wire_error(error)) });
@@ -179,7 +183,7 @@ async fn commit(service: &Service, member: &mut Membership, offsets: Vec<Offset>
         }
     }
     if owned.is_empty() {
-        return failures;
+        return Ok(failures);
     }
     let partitions: Vec<(String, u32)> =
         owned.iter().map(|one| (one.topic.clone(), one.partition)).collect();
@@ -190,7 +194,9 @@ async fn commit(service: &Service, member: &mut Membership, offsets: Vec<Offset>
                 outcome.err().into_iter().for_each(|error| fail(partition.clone(), error));
             }
         }
+        // A member that can store no offset must stop. Its next start would skip records.
+        Err(error) if error.code == Code::PERMANENT_GROUPS_LIMIT => return Err(error),
         Err(error) => partitions.into_iter().for_each(|partition| fail(partition, error.clone())),
     }
-    failures
+    Ok(failures)
 }

@@ -69,7 +69,7 @@ impl Messages {
         let size = self.check_size(declared)?;
         // The reservation is for two copies, and the compressed message is the first of them.
         let total = initial_bytes(size);
-        let (more, purpose) = (total.saturating_sub(length), self.limits.purpose(total));
+        let (more, purpose) = (total.saturating_sub(length).max(size), self.limits.purpose(total));
         share.grow_or_wait(more, purpose).await.map_err(plain_status)?;
         let mut plain = Vec::with_capacity(PREFIX_BYTES + size + 1);
         plain.push(0);

@@ -37,7 +37,9 @@ pub struct BackupContents {
 /// Returns the level that a cluster needs for a backup. Restored shards are raised to the cluster's
 /// level, and a raise to the floor would apply lowered limits to the messages of the oldest ones.
 pub(super) fn required_level(backup: FeatureLevel) -> FeatureLevel {
-    if backup.needs_sparing() { FeatureLevel::SPARING_RAISES } else { backup }
+    // A promotion repeats its backup's request without a level.
+    let is_old = backup >= FeatureLevel::OLDEST && backup.needs_sparing();
+    if is_old { FeatureLevel::SPARING_RAISES } else { backup }
 }
 
 /// Returns the restored users that may have lost a password, and are not marked yet. If an
