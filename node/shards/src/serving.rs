@@ -26,7 +26,7 @@ pub enum ServingState {
     Serving,
     /// The node has just started or returned, and has no catalog lease yet. New connections wait.
     CatchingUp,
-    /// The node is cut off from the catalog's quorum, but not from that of some shard. It drains
+    /// The node is cut off from the catalog's quorum, but leads a shard that has one. It drains
     /// only for AMQP, whose publishes all need the catalog.
     PartlyIsolated,
     /// The node can neither serve nor forward, while the other nodes may have a quorum.

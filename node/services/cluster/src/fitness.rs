@@ -20,8 +20,9 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use kontiki_proto::node::{Fitness, fitness};
+use kontiki_raft::Shard;
 use kontiki_shards::Isolation;
-use kontiki_state::catalog::{Catalog, Placement};
+use kontiki_state::catalog::Catalog;
 use kontiki_state::mutant::{self, Mutant};
 use kontiki_storage::id::{NodeId, ShardId};
 use tokio::time::Instant;
@@ -87,11 +88,10 @@ fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Returns the nodes of the catalog's voters, and of those of each running data shard.
-fn voters(catalog: &Catalog) -> (Option<Vec<u32>>, Vec<Vec<u32>>) {
-    let nodes = |of: &Placement| Vec::from_iter(of.voters.iter().map(|voter| voter.node().0));
-    let data = catalog.placements().filter(|it| it.shard != ShardId::CATALOG && it.initialized);
-    (catalog.placement(ShardId::CATALOG).map(nodes), data.map(nodes).collect())
+/// Returns the nodes of the catalog's voters.
+fn catalog_voters(catalog: &Catalog) -> Option<Vec<u32>> {
+    let placement = catalog.placement(ShardId::CATALOG)?;
+    Some(placement.voters.iter().map(|voter| voter.node().0).collect())
 }
 
 impl Cluster {
@@ -159,13 +159,11 @@ impl Cluster {
         let aged =
             peers.iter().map(|(node, (at, report))| (node.0, (millis(at.elapsed()), report)));
         let members = Vec::from_iter(members.keys().map(|node| node.0));
-        let (catalog_voters, data_voters) = self.with_catalog(voters);
         let evidence = Evidence {
             node: self.0.node.0,
             members: members.iter().copied().collect(),
             // A node that has not received the catalog yet knows only the members.
-            catalog_voters: catalog_voters.unwrap_or(members),
-            data_voters,
+            catalog_voters: self.with_catalog(catalog_voters).unwrap_or(members),
             own: &own,
             peers: aged.collect(),
             round_trip_max_ms: millis(raft.round_trips(1)),
@@ -173,12 +171,16 @@ impl Cluster {
         if !evidence.is_in_minority() && !mutant::is(Mutant::LeadWhileSlow) {
             self.judge_speed(history, &evidence, elapsed);
         }
+        let has_data_quorum = |it: &Shard| it.id() != ShardId::CATALOG && it.status().has_quorum;
         let conditions = Conditions {
             elapsed,
             report_interval: self.0.options.check_interval() * 2,
             patience: raft.patience(),
             slowness: history.demotion.slowness(),
             has_catalog_lease: self.0.shards.catalog.is_current(),
+            // Only a node in the minority needs this.
+            leads_data_quorum: evidence.is_in_minority()
+                && raft.shards().iter().any(has_data_quorum),
             has_logins: self.0.has_logins,
             lacks_cpu: raft.scheduling_delay() >= INTERVAL_MAX / 2,
         };

@@ -21,8 +21,6 @@ pub(super) struct Evidence<'a> {
     pub(super) node: u32,
     pub(super) members: BTreeSet<u32>,
     pub(super) catalog_voters: Vec<u32>,
-    /// The voters of each other shard.
-    pub(super) data_voters: Vec<Vec<u32>>,
     pub(super) own: &'a Fitness,
     /// The last report of each other member, with its age in milliseconds.
     pub(super) peers: BTreeMap<u32, (u64, &'a Fitness)>,
@@ -103,19 +101,13 @@ impl Evidence<'_> {
         self.members.iter().copied().filter(|node| self.outage_to_ms(*node).is_none()).collect()
     }
 
-    /// Whether this node has no working links to a quorum of the catalog's voters. That does not
-    /// count in a majority of the nodes in which none has: its clients have nowhere better to go.
+    /// Whether this node has no working links to a quorum of the catalog's voters. In a majority
+    /// of the nodes, that counts only if other nodes probably have that quorum.
     pub(super) fn is_in_minority(&self) -> bool {
         let heard = self.heard_nodes();
         heard.len() < self.members.len()
             && !has_quorum(&self.catalog_voters, |voter| heard.contains(&voter))
-            && (!self.is_majority(heard.len()) || self.peer_hears_quorum())
-    }
-
-    /// Whether this node has working links to a quorum of any shard other than the catalog.
-    pub(super) fn hears_data_quorum(&self) -> bool {
-        let heard = self.heard_nodes();
-        self.data_voters.iter().any(|voters| has_quorum(voters, |voter| heard.contains(&voter)))
+            && (!self.is_majority(heard.len()) || self.has_seen_other_quorum())
     }
 
     /// Counts the peers that have had a good link to `target` since this node's has failed.
@@ -183,7 +175,9 @@ impl Evidence<'_> {
         self.recent().any(|(node, age_ms, report)| {
             let hears = |voter: u32| {
                 let outage_ms = self.outage_to_ms(voter).unwrap_or(u64::MAX);
-                link_to(report, voter).is_some_and(|it| self.responded_since(it, age_ms, outage_ms))
+                // A node that has just started reports no silence for links that never connected.
+                let measured = link_to(report, voter).filter(|it| it.round_trip_ms.is_some());
+                measured.is_some_and(|it| self.responded_since(it, age_ms, outage_ms))
             };
             self.outage_to_ms(node).is_none()
                 && has_quorum(&self.catalog_voters, |voter| voter == node || hears(voter))

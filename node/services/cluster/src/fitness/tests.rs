@@ -34,10 +34,9 @@ fn check_service(model: &Model, seed: u64) -> bool {
     let graph = &model.graph;
     let Some((side, majority)) = majority_side(graph) else { return false };
     for (node, isolation) in graph.nodes.iter().copied().zip(model.isolations()) {
-        let hears = |voters: &Vec<u32>| has_quorum(voters, |voter| graph.is_connected(node, voter));
         let expected = if side.contains(&node) {
             SERVING
-        } else if !graph.has_logins && graph.shards[1..].iter().any(hears) {
+        } else if !graph.has_logins && model.leaders[1..].contains(&Some(node)) {
             Isolation::Partial
         } else {
             Isolation::Full
@@ -129,15 +128,16 @@ fn a_minority_keeps_only_the_clients_that_it_can_serve() {
         ([1, 3, 4], false, Isolation::Full),
     ] {
         let model = split(&[ALL_FIVE, &voters], has_logins);
-        assert_eq!(model.isolations(), [isolation, isolation, SERVING, SERVING, SERVING]);
+        assert_eq!(model.isolations(), [isolation, Isolation::Full, SERVING, SERVING, SERVING]);
     }
 }
 
 #[test]
-fn neither_the_side_with_the_catalog_nor_a_majority_without_it_is_isolated() {
+fn a_majority_without_the_catalog_sends_its_clients_to_the_side_that_has_it() {
     let mut model = split(&[&[1, 2, 3], &[3, 4, 5]], false);
     model.run(SETTLE_MS);
-    assert_eq!(model.isolations(), [SERVING; 5]);
+    let (partial, full) = (Isolation::Partial, Isolation::Full);
+    assert_eq!(model.isolations(), [SERVING, SERVING, partial, full, full]);
 }
 
 #[test]

@@ -24,6 +24,8 @@ pub(super) struct Conditions {
     pub(super) patience: Duration,
     pub(super) slowness: Option<Slowness>,
     pub(super) has_catalog_lease: bool,
+    /// Whether the node leads a data shard that has a quorum.
+    pub(super) leads_data_quorum: bool,
     /// With logins, every request needs the catalog.
     pub(super) has_logins: bool,
     /// A node that lacks CPU time cannot tell silent peers from responses that it has not read.
@@ -114,7 +116,7 @@ impl Verdict {
         self.cut_off = (!now.lacks_cpu).then_some((age, patience));
         let is_due = !now.lacks_cpu && age >= patience && !awaits_relay;
         if is_due || was_isolated {
-            let can_serve = !now.has_logins && evidence.hears_data_quorum();
+            let can_serve = !now.has_logins && now.leads_data_quorum;
             self.isolation = if can_serve { Isolation::Partial } else { Isolation::Full };
         }
     }
@@ -170,7 +172,6 @@ mod tests {
                 node: 1,
                 members: [1, 2, 3].into(),
                 catalog_voters: vec![1, 2, 3],
-                data_voters: Vec::new(),
                 own: &Fitness::default(),
                 peers: [(2, (0, &peer))].into(),
                 round_trip_max_ms: 0,

@@ -149,7 +149,10 @@ impl Queues {
     /// command ahead of them is being repeated.
     fn fail_expired_sends(&self, location: PartitionLocation) {
         let now = Instant::now();
-        let is_expired = |call: &SendCall| call.deadline <= now || self.node.is_isolated();
+        let is_cut_off = self.node.is_isolated()
+            || self.node.check_serving_amqp().is_err()
+                && self.node.router.is_cut_off_from(location.shard);
+        let is_expired = |call: &SendCall| call.deadline <= now || is_cut_off;
         let expired = self.sends.take_if(location.partition, is_expired);
         for call in expired {
             call.respond(self, location, Err(&self.node.router.no_leader(location.shard)), 0);

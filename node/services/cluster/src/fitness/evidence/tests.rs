@@ -47,7 +47,6 @@ impl Nodes {
             node,
             members: self.0.keys().copied().collect(),
             catalog_voters: self.0.keys().copied().collect(),
-            data_voters: Vec::new(),
             own: &self.0[&node].1,
             peers: others.map(|(other, (age_ms, report))| (*other, (*age_ms, report))).collect(),
             round_trip_max_ms: 0,

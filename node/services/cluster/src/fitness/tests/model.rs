@@ -230,7 +230,6 @@ impl Model {
             node: id,
             members: self.graph.nodes.iter().copied().collect(),
             catalog_voters: self.graph.shards[0].clone(),
-            data_voters: self.graph.shards[1..].to_vec(),
             own: &own,
             peers: peers.collect(),
             round_trip_max_ms: 0,
@@ -243,6 +242,7 @@ impl Model {
             patience: Duration::from_secs(if has_timed_out { 5 } else { 2 }),
             slowness: None,
             has_catalog_lease: self.leaders[0].is_some_and(|leader| self.works(id, leader)),
+            leads_data_quorum: self.leaders[1..].contains(&Some(id)),
             has_logins: self.graph.has_logins,
             lacks_cpu: false,
         };
