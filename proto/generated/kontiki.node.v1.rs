@@ -479,15 +479,18 @@ pub struct ReadResponse {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ConsumeRequest {
-    /// Identifies the receive within the stream.
+    /// Identifies the read within the stream. 0 if the request has only `receipts`.
     #[prost(uint64, tag = "1")]
     pub id: u64,
-    /// Set in the first request of a receive.
+    /// Set in the first request of a read.
     #[prost(message, optional, tag = "2")]
     pub read: ::core::option::Option<ReadRequest>,
-    /// Replaces the receive's credit. Without one, the receive is canceled.
+    /// Replaces the credit of a standing receive. A request without a read or a credit cancels.
     #[prost(message, optional, tag = "3")]
     pub credit: ::core::option::Option<Credit>,
+    /// The number of further requests for a receipt that have arrived.
+    #[prost(uint32, tag = "4")]
+    pub receipts: u32,
 }
 /// All numbers count from the start of the receive, so that a later credit can replace an unsent one.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -507,13 +510,23 @@ pub struct Credit {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ConsumeResponse {
+    /// 0 requests a receipt for all earlier responses.
     #[prost(uint64, tag = "1")]
     pub id: u64,
     #[prost(message, optional, tag = "2")]
     pub read: ::core::option::Option<ReadResponse>,
-    /// Whether this is the result of the receive, instead of a delivery.
+    /// Whether this is the result of the read, instead of a delivery.
     #[prost(bool, tag = "3")]
     pub is_last: bool,
+    /// Set instead of `read`: the next part of its encoding.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub fragment: ::prost::bytes::Bytes,
+    /// The size of the fragments that follow.
+    #[prost(uint64, tag = "5")]
+    pub remaining_bytes: u64,
+    /// Whether this response has waited for the link.
+    #[prost(bool, tag = "6")]
+    pub is_delayed: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BarrierRequest {
@@ -868,11 +881,19 @@ pub struct Fitness {
     /// Set while the node is much slower than a majority of the nodes.
     #[prost(message, optional, tag = "4")]
     pub slowness: ::core::option::Option<fitness::Slowness>,
-    /// Whether the node and those to which it has working links are no majority.
+    /// Whether the node has no working links to a quorum of the catalog's voters. Also set while the
+    /// node serves no reads, because it waits for the upgrade of old data.
     #[prost(bool, tag = "5")]
     pub in_minority: bool,
     #[prost(bool, tag = "6")]
     pub stopping: bool,
+    /// Whether the node gives up its leaderships for slowness or relayed links. Not set by 0.3.0.
+    #[prost(bool, tag = "7")]
+    pub demoted: bool,
+    /// Whether the node is in the minority, and has its own evidence that other nodes have the
+    /// catalog's quorum. Not set by 0.3.0.
+    #[prost(bool, tag = "8")]
+    pub others_have_quorum: bool,
 }
 /// Nested message and enum types in `Fitness`.
 pub mod fitness {
@@ -2251,7 +2272,7 @@ pub mod peer_client {
             let request = methods::read.request(request.into_request());
             crate::unary::typed_response(crate::unary::send(&mut self.inner, request).await)
         }
-        /// Carries all standing receives of the caller: their credit, and their deliveries.
+        /// Carries the caller's standing receives, and from feature level 12 all its reads of messages.
         pub async fn consume(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::ConsumeRequest>,
@@ -2574,7 +2595,7 @@ pub mod peer_server {
             >
             + std::marker::Send
             + 'static;
-        /// Carries all standing receives of the caller: their credit, and their deliveries.
+        /// Carries the caller's standing receives, and from feature level 12 all its reads of messages.
         fn consume(
             &self,
             request: tonic::Request<tonic::Streaming<super::ConsumeRequest>>,
