@@ -2,6 +2,7 @@
 
 import http.client
 import socket
+import ssl
 import threading
 import time
 from collections.abc import Callable, Mapping
@@ -25,26 +26,31 @@ def copy(source: socket.socket, sink: socket.socket) -> None:
         sink.shutdown(socket.SHUT_RDWR)
 
 
-def is_ready(address: str) -> bool:
-    with closing(http.client.HTTPConnection(address, timeout=CHECK_S)) as connection:
-        with suppress(OSError, http.client.HTTPException):
-            connection.request("GET", "/readyz")
-            return connection.getresponse().status == 200
+def is_ready(address: str, tls: ssl.SSLContext | None) -> bool:
+    connection = (
+        http.client.HTTPSConnection(address, timeout=CHECK_S, context=tls)
+        if tls
+        else http.client.HTTPConnection(address, timeout=CHECK_S)
+    )
+    with closing(connection), suppress(OSError, http.client.HTTPException):
+        connection.request("GET", "/readyz")
+        return connection.getresponse().status == 200
     return False
 
 
-def balance(nodes: Mapping[str, str]) -> str:
+def balance(nodes: Mapping[str, str], tls: ssl.SSLContext | None) -> str:
     """Takes each node's address with its HTTP address, and returns the balancer's address.
 
     A connection goes to the first ready node that accepts it. As with HAProxy and Kubernetes, it
-    stays there if the node is no longer ready.
+    stays there if the node is no longer ready. Only the checks use `tls`: a client's TLS ends at
+    the node.
     """
     ready = dict.fromkeys(nodes, True)
     server = socket.create_server(("127.0.0.1", 0))
 
     def check(node: str) -> None:
         while True:
-            ready[node] = is_ready(nodes[node])
+            ready[node] = is_ready(nodes[node], tls)
             time.sleep(CHECK_S)
 
     def forward(client: socket.socket) -> None:

@@ -5,13 +5,13 @@ import os
 import struct
 import threading
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Collection, Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 from _delays import NOTIF_BYTES, NOTIF_RECV, NOTIF_SEND, hold_syncs
 from _processes import run
-from _systems import NODES, System, host
+from _systems import System, host
 from harness import Failure
 from network import Skipped
 
@@ -25,7 +25,7 @@ def configure(system: System, node: int, *words: str) -> None:
 
 def unbundle_packets(system: System) -> None:
     """Makes the links carry single packets; otherwise a rule would see 64 KiB as one."""
-    for node in NODES:
+    for node in system.nodes:
         configure(system, node, *"ip link set eth0 gso_max_segs 1".split())
 
 
@@ -43,12 +43,25 @@ def dropping(system: System, node: int, incoming: str = "", outgoing: str = "") 
 
 
 @contextmanager
-def limited_links(system: System, mbit: int) -> Iterator[None]:
-    """Limits each direction between two nodes, with a buffer of 100 ms. Clients are not limited."""
-    for node in NODES:
+def cut(
+    system: System, near: Collection[int], far: Collection[int], is_one_way: bool = False
+) -> Iterator[None]:
+    """Drops the packets between two groups of nodes, or only those from `near` to `far`."""
+    peers = f"{{ {', '.join(map(host, far))} }}"
+    incoming = "" if is_one_way else f"ip saddr {peers}"
+    with ExitStack() as rules:
+        for node in near:
+            rules.enter_context(dropping(system, node, incoming, f"ip daddr {peers}"))
+        yield
+
+
+@contextmanager
+def limited_links(system: System, nodes: Collection[int], mbit: int) -> Iterator[None]:
+    """Limits each direction between any two `nodes`, with a buffer of 100 ms."""
+    for node in nodes:
         lines = ["qdisc add dev eth0 root handle 1: htb"]
         limit = f"htb rate {mbit}mbit burst 16k cburst 16k"
-        for peer in set(NODES) - {node}:
+        for peer in set(nodes) - {node}:
             lines += [
                 f"class add dev eth0 parent 1: classid 1:{peer} {limit}",
                 f"qdisc add dev eth0 parent 1:{peer} bfifo limit {mbit * 12_500}",
@@ -57,7 +70,7 @@ def limited_links(system: System, mbit: int) -> Iterator[None]:
         for line in lines:
             configure(system, node, "tc", *line.split())
     yield
-    for node in NODES:
+    for node in nodes:
         configure(system, node, *"tc qdisc del dev eth0 root".split())
 
 

@@ -1,60 +1,28 @@
-"""AMQP clients that all connect at once. They use only pika's codec, which needs little CPU time.
-
-Each logs in, consumes from an exclusive queue, and sends heartbeats. It has no timeouts.
-"""
+"""AMQP clients that all connect at once. Each consumes from an exclusive queue."""
 
 import asyncio
-import struct
 
-from pika import amqp_object, frame, spec
-from programs import PASSWORD, USER, report
-
-HEARTBEAT_S = 60
+from _amqp import Connection
+from pika import spec
+from programs import Setup, report
 
 
-async def connect(address: str, number: int) -> None:
-    async def expect(wanted: type | None) -> None:
-        while True:
-            head = await reader.readexactly(7)
-            rest = await reader.readexactly(struct.unpack(">3xI", head)[0] + 1)
-            if method := getattr(frame.decode_frame(head + rest)[1], "method", None):
-                if type(method) is not wanted:
-                    raise ConnectionError(getattr(method, "reply_text", method))
-                return
-
-    def send(channel: int, method: amqp_object.Method) -> None:
-        writer.write(frame.Method(channel, method).marshal())
-
-    def beat() -> None:
-        if not writer.is_closing():
-            writer.write(frame.Heartbeat().marshal())
-            asyncio.get_running_loop().call_later(HEARTBEAT_S / 2, beat)
-
+async def connect(setup: Setup, number: int) -> None:
     queue = f"replies-{number}"
     try:
-        reader, writer = await asyncio.open_connection(*address.split(":"))
-        writer.write(frame.ProtocolHeader().marshal())
-        await expect(spec.Connection.Start)
-        send(0, spec.Connection.StartOk({}, response=f"\0{USER}\0{PASSWORD}"))
-        await expect(spec.Connection.Tune)
-        send(0, spec.Connection.TuneOk(2047, 131072, HEARTBEAT_S))
-        asyncio.get_running_loop().call_later(HEARTBEAT_S / 2, beat)
-        for channel, request, response in (
-            (0, spec.Connection.Open(), spec.Connection.OpenOk),
-            (1, spec.Channel.Open(), spec.Channel.OpenOk),
-            (1, spec.Queue.Declare(queue=queue, exclusive=True), spec.Queue.DeclareOk),
-            (1, spec.Basic.Consume(queue=queue, consumer_tag=queue), spec.Basic.ConsumeOk),
-        ):
-            send(channel, request)
-            await expect(response)
+        connection = await Connection.open(setup)
+        await connection.call(spec.Queue.Declare(queue=queue, exclusive=True), spec.Queue.DeclareOk)
+        consume = spec.Basic.Consume(queue=queue, consumer_tag=queue)
+        await connection.call(consume, spec.Basic.ConsumeOk)
         report("connected", number)
-        await expect(None)
+        # The queue stays empty, so this ends only with an error.
+        await connection.expect(spec.Basic.Deliver)
     except (OSError, EOFError) as error:
         report("disconnected", f"{number} {error!r}")
 
 
-def connect_all(address: str, count: int) -> None:
+def connect_all(setup: Setup) -> None:
     async def main() -> None:
-        await asyncio.gather(*(connect(address, it) for it in range(count)))
+        await asyncio.gather(*(connect(setup, it) for it in range(setup.settings["count"])))
 
     asyncio.run(main())

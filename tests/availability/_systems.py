@@ -1,4 +1,4 @@
-"""Kontiki, Kafka and RabbitMQ: three nodes that require a login, each in a network namespace."""
+"""Kontiki, Kafka and RabbitMQ: nodes that require a login, each in a network namespace."""
 
 import base64
 import json
@@ -8,6 +8,7 @@ import urllib.request
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from dataclasses import dataclass
 from functools import cached_property, partial
 from pathlib import Path
 from typing import Any
@@ -21,14 +22,55 @@ from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic
 from harness import Program, Word, wait_until
 from network import Network
-from programs import LOGIN, PASSWORD, USER
+from programs import PASSWORD, USER, kafka_login, pika_targets, tls_context
 
-NODES = 1, 2, 3
+ZONES = (1, 2), (3,), (4, 5)
 JAAS = "org.apache.kafka.common.security.plain.PlainLoginModule required"
 
 
 def host(node: int) -> str:
     return f"10.0.0.{node}"
+
+
+def tls_variables(authority: str) -> dict[str, str]:
+    """Returns the environment of Kontiki's own clients."""
+    return {"KONTIKI_TLS_CA": authority} if authority else {"KONTIKI_TLS": "false"}
+
+
+@dataclass(frozen=True)
+class Layout:
+    """The form of a cluster. Kafka and RabbitMQ have only the default one."""
+
+    nodes: int = 3
+    settings: tuple[str, ...] = ()
+    has_tls: bool = False
+    # Whether the nodes know their `ZONES`, and so keep one replica of a shard in each.
+    has_racks: bool = False
+    # Whether the last node has no replicas, and is the only one that Kafka clients learn of.
+    has_gateway: bool = False
+
+
+def create_certificates(folder: Path, nodes: Sequence[int]) -> list[str]:
+    """Creates authority.crt and one certificate for all nodes, and returns their settings."""
+
+    def create(name: str, *words: Word) -> None:
+        key = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc".split()
+        files = "-keyout", folder / f"{name}.key", "-out", folder / f"{name}.crt"
+        run("openssl", "req", "-x509", "-subj", f"/CN={name}", *key, *files, *words)
+
+    # The balancer of the SQS client listens on loopback.
+    names = ",".join(f"IP:{it}" for it in ["127.0.0.1", *map(host, nodes)])
+    create("authority", "-addext", "keyUsage=critical,keyCertSign")
+    create(
+        "node",
+        *("-CA", folder / "authority.crt", "-CAkey", folder / "authority.key"),
+        *("-addext", "basicConstraints=critical,CA:FALSE", "-addext", f"subjectAltName={names}"),
+    )
+    return [
+        f"tls.certificate_file={folder}/node.crt",
+        f"tls.key_file={folder}/node.key",
+        f"tls.authority_file={folder}/authority.crt",
+    ]
 
 
 class System:
@@ -39,10 +81,13 @@ class System:
     # Settings that a client needs for this system, by the name of its program.
     settings: Mapping[str, Mapping[str, Any]] = {}
     running: dict[int, Program]
+    # The file of the CA that signed the nodes' certificate. Empty if they have no TLS.
+    authority = ""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, layout: Layout) -> None:
         self.folder, self.running, self.network = folder, {}, Network()
-        for node in NODES:
+        self.nodes = range(1, layout.nodes + 1)
+        for node in self.nodes:
             self.network.add_host(node)
 
     @staticmethod
@@ -50,7 +95,7 @@ class System:
         """Downloads the system, which a row cannot do from its namespace."""
 
     def start(self) -> None:
-        for node in NODES:
+        for node in self.nodes:
             self.start_node(node)
         self.wait_until_ready()
 
@@ -77,8 +122,8 @@ class System:
 
     def create(self, protocols: Mapping[str, str], leader: int) -> None:
         """Creates a topic or queue for each name and its protocol, with this node as the leader."""
-        url = f"amqp://{USER}:{PASSWORD}@{self.address('amqp', leader)}"
-        with pika.BlockingConnection(pika.URLParameters(url)) as connection:
+        targets = pika_targets([self.address("amqp", leader)], self.authority)
+        with pika.BlockingConnection(targets) as connection:
             for name in protocols:
                 arguments = dict(self.queue_arguments)
                 connection.channel().queue_declare(name, durable=True, arguments=arguments)
@@ -89,39 +134,74 @@ class System:
 
     @cached_property
     def admin(self) -> AdminClient:
-        servers = ",".join(self.address("kafka", it) for it in NODES)
-        return AdminClient({"bootstrap.servers": servers, "log_level": 0, **LOGIN})
+        servers = ",".join(self.address("kafka", it) for it in self.nodes)
+        login = kafka_login(self.authority)
+        return AdminClient({"bootstrap.servers": servers, "log_level": 0, **login})
 
     def group(self, prefix: str, coordinator: int) -> str:
         """Returns the name of a consumer group that has this coordinator."""
         return prefix
 
 
+class Nodes(LimitedCluster):
+    """Kontiki's processes, with the flags of a layout."""
+
+    def __init__(self, folder: Path, layout: Layout, *settings: str) -> None:
+        super().__init__(folder, *layout.settings, *settings)
+        self.layout = layout
+        del self.off["kurrentdb"]
+
+    def start_node(self, node: int) -> None:
+        if self.layout.has_gateway:
+            # A node that joins later gets no replicas.
+            founders = range(1, self.layout.nodes)
+            self.members = ",".join(f"{it}={self.address('peer', it)}" for it in founders)
+        super().start_node(node)
+
+    def server_command(self, node: int) -> list[str]:
+        command = super().server_command(node)
+        if self.layout.has_racks:
+            command += [f"--rack=zone-{it[0]}" for it in ZONES if node in it]
+        if self.layout.has_gateway:
+            command += [f"--set=node.kafka_advertise={self.address('kafka', self.layout.nodes)}"]
+        return command
+
+
 class Kontiki(System):
     protocols = dict.fromkeys(("kafka", "amqp", "sqs", "topic", "queue"), 0)
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, layout: Layout) -> None:
+        self.layout, self.nodes = layout, range(1, layout.nodes + 1)
         file = folder / "administrator"
         file.touch(0o600)
         file.write_text(f"admin:{PASSWORD}")
-        cluster = LimitedCluster(folder, "access.enabled=true", f"access.administrator_file={file}")
+        settings = ["access.enabled=true", f"access.administrator_file={file}"]
+        if layout.has_tls:
+            settings += create_certificates(folder, self.nodes)
+            self.authority = str(folder / "authority.crt")
+        cluster = Nodes(folder, layout, *settings)
         cluster.login = {"KONTIKI_USER": "admin", "KONTIKI_PASSWORD": PASSWORD}
-        cluster.login["KONTIKI_TLS"] = "false"
+        cluster.login |= tls_variables(self.authority)
         self.folder, self.cluster = folder, cluster
         self.running, self.network = cluster.running, cluster.network
 
     def start(self) -> None:
         cluster = self.cluster
-        cluster.add_nodes(len(NODES))
-        # Otherwise leaderships would move to their preferred nodes during the fault.
-        cluster.rebalance()
+        cluster.add_nodes(len(self.nodes))
+        if self.layout.has_gateway:
+            cluster.json("cluster autopilot off")
+        else:
+            # Otherwise leaderships would move to their preferred nodes during the fault.
+            cluster.rebalance()
         cluster.command("user", "create", USER, "--new-password-file=-", data=PASSWORD)
-        for kind in "topic", "queue", "exchange", "group":
+        for kind in "topic", "queue", "exchange", "group", "subscription":
             cluster.json(f"rule allow {USER} all {kind}")
         cluster.json(f"rule allow {USER} describe cluster")
-        http = {self.address("sqs", it): self.address("http", it) for it in NODES}
+        http = {self.address("sqs", it): self.address("http", it) for it in self.nodes}
+        key = cluster.json(f"user create-key {USER}")
         self.settings = {
-            "boto3": {"key": cluster.json(f"user create-key {USER}"), "http": http},
+            "boto3": {"key": key, "http": http},
+            "readers": {"key": key, "bootstrap": cluster.addresses("client")},
             "rust": {"binary": cluster.binary},
         }
 
@@ -160,7 +240,7 @@ class Kontiki(System):
         print(f"  the clients use shard {shard}; shard 0 is the catalog")
 
     def group(self, prefix: str, coordinator: int) -> str:
-        names = [f"{prefix}-{it}" for it in range(40)]
+        names = [f"{prefix}-{it}" for it in range(100)]
         groups = (self.admin.describe_consumer_groups([it])[it] for it in names)
         return next(
             name
@@ -169,11 +249,13 @@ class Kontiki(System):
         )
 
     def leaders(self, node: int) -> dict[int, tuple[int, int]]:
-        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        tls = urllib.request.HTTPSHandler(context=tls_context(self.authority))
+        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), tls)
+        url = f"{'https' if self.authority else 'http'}://{self.address('http', node)}/metrics"
         login = base64.b64encode(f"admin:{PASSWORD}".encode()).decode()
         opener.addheaders.append(("Authorization", f"Basic {login}"))
         with suppress(OSError):
-            with opener.open(f"http://{self.address('http', node)}/metrics", timeout=2) as response:
+            with opener.open(url, timeout=2) as response:
                 text = response.read().decode()
             terms, leaders = (
                 dict(re.findall(rf'^kontiki_shard_{name}{{shard="(\d+)"}} ([1-9]\d*)', text, re.M))
@@ -202,7 +284,7 @@ class Kafka(System):
             "listener.security.protocol.map": security,
             "inter.broker.listener.name": "PEER",
             "controller.listener.names": "CONTROLLER",
-            "controller.quorum.voters": ",".join(f"{it}@{host(it)}:9093" for it in NODES),
+            "controller.quorum.voters": ",".join(f"{it}@{host(it)}:9093" for it in self.nodes),
             "sasl.enabled.mechanisms": "PLAIN",
             "listener.name.client.plain.sasl.jaas.config": f'{JAAS} user_{USER}="{PASSWORD}";',
             "min.insync.replicas": 2,
@@ -223,7 +305,8 @@ class Kafka(System):
                 it for topic in metadata.topics.values() for it in topic.partitions.values()
             )
             return all(
-                len(it) == len(NODES) for it in [metadata.brokers, *(it.isrs for it in partitions)]
+                len(it) == len(self.nodes)
+                for it in [metadata.brokers, *(it.isrs for it in partitions)]
             )
 
         super().wait_until_ready()
@@ -234,7 +317,7 @@ class Kafka(System):
         return int(json.loads(state.read_text())["leaderId"])
 
     def create(self, protocols: Mapping[str, str], leader: int) -> None:
-        replicas = [sorted(NODES, key=lambda it: it != leader)]
+        replicas = [sorted(self.nodes, key=lambda it: it != leader)]
         topics = [NewTopic(name, 1, replica_assignment=replicas) for name in protocols]
         # With one partition, the same node coordinates every group.
         topics.append(NewTopic("__consumer_offsets", 1, replica_assignment=replicas))
@@ -263,7 +346,8 @@ class RabbitMq(System):
             f"default_user = {USER}\ndefault_pass = {PASSWORD}\n"
             "cluster_formation.peer_discovery_backend = classic_config\n"
             + "".join(
-                f"cluster_formation.classic_config.nodes.{it} = rabbit@{host(it)}\n" for it in NODES
+                f"cluster_formation.classic_config.nodes.{it} = rabbit@{host(it)}\n"
+                for it in self.nodes
             )
         )
         super().start()
@@ -282,7 +366,7 @@ class RabbitMq(System):
 
     def metadata_leader(self) -> int:
         leader = self.control("eval", "ra_leaderboard:lookup_leader(rabbitmq_metadata).")
-        return next(it for it in NODES if host(it) in leader)
+        return next(it for it in self.nodes if host(it) in leader)
 
 
 SYSTEMS: dict[str, type[System]] = {"kontiki": Kontiki, "kafka": Kafka, "rabbitmq": RabbitMq}

@@ -6,14 +6,14 @@ import statistics
 import sys
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field
 from typing import Any
 
 import programs
 from _processes import descendants, run
-from _systems import JAAS, System, host
+from _systems import JAAS, System, host, tls_variables
 from harness import Program
-from programs import INTERVAL_S, LOGIN, PASSWORD, USER
+from programs import INTERVAL_S, PASSWORD, USER, kafka_login
 
 JAVA_LOGIN = f'{JAAS} username="{USER}" password="{PASSWORD}";'
 
@@ -52,17 +52,18 @@ class Client:
         self.kind, self.name, self.node = kind, kind.name, nodes[0]
         addresses = [system.address(kind.protocol, it) for it in nodes]
         settings = {**system.settings.get(kind.program, {}), **kind.settings}
-        if kind.protocol in ("kafka", "topic"):
-            group = system.group(kind.name, nodes[0])
-            settings |= {"group.id": group, "auto.offset.reset": "earliest"}
-        setup = {"name": kind.name, "addresses": addresses, "settings": settings}
+        setup = asdict(programs.Setup(kind.name, addresses, settings, system.authority))
         command = [sys.executable, programs.__file__, kind.program, json.dumps(setup)]
         if kind.program == "java":
             settings |= {"bootstrap.servers": ",".join(addresses), "sasl.jaas.config": JAVA_LOGIN}
+            settings |= kafka_login(system.authority)
+            if system.authority:
+                settings["ssl.truststore.type"] = "PEM"
+                settings["ssl.truststore.location"] = system.authority
             command = [*java, kind.name, str(round(INTERVAL_S * 1000))]
-            command += [f"{name}={value}" for name, value in (LOGIN | settings).items()]
+            command += [f"{name}={value}" for name, value in settings.items()]
         login = {"KONTIKI_USER": USER, "KONTIKI_PASSWORD": PASSWORD, "no_proxy": "*"}
-        login["KONTIKI_TLS"] = "false"
+        login |= tls_variables(system.authority)
         self.program = Program(system.folder / f"{kind.name}.log", *command, env=login)
         self.position = 0
         self.log: dict[str, list[tuple[float, str]]] = defaultdict(list)
@@ -105,6 +106,12 @@ class Client:
         sent = self.first("sent").items()
         waits = [done.get(it, never) - time for it, time in sent if start <= time < end]
         return statistics.median(waits or [never])
+
+    def longest_wait_s(self, start: float, end: float) -> float:
+        """Returns the longest time until a first delivery, of the messages in a period."""
+        done, never = self.first("received"), float("inf")
+        spans = ((time, done.get(it, never)) for it, time in self.first("sent").items())
+        return max((b - a for a, b in spans if a < end and b > start), default=never)
 
     def missing(self) -> set[str]:
         return {*self.first("acknowledged")} - {*self.first("received")}

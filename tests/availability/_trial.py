@@ -1,15 +1,17 @@
 """One cluster with running clients, during one fault."""
 
 import argparse
+import itertools
 import threading
 import time
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, suppress
+from dataclasses import dataclass, replace
 from functools import partial
 
 from _faults import unbundle_packets
-from _systems import NODES, SYSTEMS
+from _systems import SYSTEMS, System
 from _traffic import CLIENTS, Client, Kind
 from harness import Failure, wait_until
 
@@ -19,13 +21,36 @@ PATIENCE_S = 120
 LEASES_S = 3
 # A leadership may leave a node, and move once more if its first successor was also affected.
 LEADER_CHANGES_MAX = 2
+RATE_SHARE_MIN = 0.7
+
+
+@dataclass(frozen=True)
+class Roles:
+    """The nodes that the clients use."""
+
+    # The first addresses of the clients, in order. The remaining nodes follow.
+    first: Sequence[int]
+    # The first address of the client that prefers another node.
+    other: int
+    # It leads the clients' topics, queues and groups.
+    leader: int
+
+
+def at_metadata_leader(system: System) -> Roles:
+    leader = system.metadata_leader()
+    other = next(it for it in system.nodes if it != leader)
+    return Roles([leader, other], other, leader)
+
+
+def beside_metadata_leader(system: System) -> Roles:
+    other, victim = at_metadata_leader(system).first
+    return Roles([victim, other], other, victim)
 
 
 class Trial:
-    """The node `victim` leads the clients' topics, queues and groups, and has their connections.
+    """The node `victim` has the clients' connections. `assign` chooses it in the new cluster.
 
-    It also leads the metadata, unless `is_apart`; then the node `other` does. The client
-    `burst` runs only during the fault.
+    The client `burst` runs only during the fault.
     """
 
     def __init__(
@@ -33,23 +58,26 @@ class Trial:
         options: argparse.Namespace,
         controls: Sequence[Kind] = (),
         burst: Kind | None = None,
-        is_apart: bool = False,
+        assign: Callable[[System], Roles] = at_metadata_leader,
     ) -> None:
         self.options, self.seconds = options, float(options.seconds)
         self.misses: list[str] = []
         self.changes: dict[int, list[str]] = defaultdict(list)
-        self.system = system = SYSTEMS[options.system](options.folder)
+        self.system = system = SYSTEMS[options.system](options.folder, options.layout)
         system.start()
         unbundle_packets(system)
-        leader = system.metadata_leader()
-        first, self.witness = (it for it in NODES if it != leader)
-        self.victim, self.other = (first, leader) if is_apart else (leader, first)
-        print(f"  node {self.victim} serves the clients, and node {leader} leads the metadata")
+        self.roles = roles = assign(system)
+        self.nodes = [*roles.first, *(it for it in system.nodes if it not in roles.first)]
+        self.victim, self.other = self.nodes[0], roles.other
+        print(
+            f"  node {self.victim} serves the clients, node {roles.leader} leads their data, "
+            f"and node {system.metadata_leader()} the metadata"
+        )
         chosen = [it for it in CLIENTS if it.name in options.clients]
         if not options.untimed:
             chosen += [it for it in controls if it.program in options.clients]
         kinds = [it for it in (*chosen, burst) if it and it.protocol in system.protocols]
-        system.create({it.name: it.protocol for it in kinds}, self.victim)
+        system.create({it.name: it.protocol for it in kinds}, roles.leader)
         self.clients = [self.start_client(it) for it in kinds if it is not burst]
         self.bursts = [self.start_client(it) for it in kinds if it is burst]
         for client in self.bursts:
@@ -61,9 +89,12 @@ class Trial:
         self.started = self.start = self.repaired = self.end = time.monotonic()
 
     def start_client(self, kind: Kind) -> Client:
-        nodes = [self.victim, self.other, self.witness]
+        nodes = self.nodes
         if kind.is_elsewhere:
-            nodes = [self.other, self.witness, self.victim]
+            nodes = sorted(nodes, key=lambda it: (it != self.other, it == self.victim))
+        if kind.protocol in ("kafka", "topic"):
+            group = self.system.group(kind.name, self.roles.leader)
+            kind = replace(kind, settings={"group.id": group, "auto.offset.reset": "earliest"})
         return Client(kind, self.system, nodes, self.options.java)
 
     def wait_for(self, is_done: Callable[[Client], object], timeout_s: float = PATIENCE_S) -> str:
@@ -87,11 +118,18 @@ class Trial:
         if self.options.untimed:
             self.require_progress("during the fault", time.monotonic())
 
+    def leaders(self) -> dict[int, tuple[int, int]]:
+        """A node knows only its own shards, but any two nodes can be left out."""
+        views = [self.system.leaders(it) for it in self.nodes[2:]]
+        if not any(views):
+            return self.system.leaders(self.other)
+        # The highest term comes last, and so remains.
+        return dict(sorted(it for view in views for it in view.items()))
+
     def watch_leaders(self, is_over: threading.Event) -> None:
-        known = self.system.leaders(self.witness)
+        known = self.leaders()
         while known and not is_over.wait(1):
-            seen = self.system.leaders(self.witness) or self.system.leaders(self.other)
-            for shard, (term, leader) in seen.items():
+            for shard, (term, leader) in self.leaders().items():
                 if term > known.get(shard, (0, 0))[0]:
                     known[shard] = term, leader
                     self.changes[shard].append(f"{leader} at {time.monotonic() - self.start:.0f} s")
@@ -158,6 +196,15 @@ class Trial:
         for shard, changes in self.changes.items():
             miss = f"the leadership of shard {shard} changed {len(changes)} times"
             self.require(len(changes) <= LEADER_CHANGES_MAX, miss, is_timed=True)
+
+    def require_rate(self, times: Collection[float], start: float, possible_per_s: float) -> None:
+        """Judges each third of a limit on links, which lasts twice as long as other faults."""
+        period_s = 2 * self.seconds / 3
+        for begin, end in itertools.pairwise(it * period_s for it in range(4)):
+            share = sum(begin <= it - start < end for it in times) / (possible_per_s * period_s)
+            text = f"{share:.2f} of the possible rate from {begin:.0f} to {end:.0f} s"
+            print(f"  {text}")
+            self.require(share >= RATE_SHARE_MIN, f"{text}; the limit is {RATE_SHARE_MIN}", True)
 
     def require_pauses(self, limit_s: float) -> None:
         """A consumer whose pause is due to its own timers is judged through its control."""

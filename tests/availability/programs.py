@@ -9,6 +9,7 @@ backlog, first reports `ready` and waits for a line. Each event is printed as
     disconnected                   a working connection has ended, and the program opens another
     exited                         a worker has ended, and the program restarts it
     finished                       every sent message has its result
+    attempt                        a message's number, and its delivery count if that exceeds 1
 
 Each program imports only its own library, to start quickly.
 """
@@ -17,23 +18,18 @@ import itertools
 import json
 import os
 import select
+import ssl
 import subprocess
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from functools import partial
+from functools import cache, partial
 from typing import Any, NoReturn
 
 USER, PASSWORD = "application", "only-for-this-test"
-LOGIN = {
-    "security.protocol": "SASL_PLAINTEXT",
-    "sasl.mechanism": "PLAIN",
-    "sasl.username": USER,
-    "sasl.password": PASSWORD,
-}
 INTERVAL_S = 0.2
 # A backlog is 80 s of a full link, which exceeds the default timeouts of requests.
 BACKLOG_MESSAGES, BACKLOG_MESSAGE_BYTES = 10_000, 10_000
@@ -46,6 +42,20 @@ class Setup:
     name: str
     addresses: list[str]
     settings: dict[str, Any]
+    # The file of the CA that signed the nodes' certificate. Empty if they have no TLS.
+    authority: str
+
+
+@cache
+def tls_context(authority: str) -> ssl.SSLContext | None:
+    return ssl.create_default_context(cafile=authority) if authority else None
+
+
+def kafka_login(authority: str) -> dict[str, Any]:
+    login = {"sasl.mechanism": "PLAIN", "sasl.username": USER, "sasl.password": PASSWORD}
+    if authority:
+        return login | {"security.protocol": "SASL_SSL", "ssl.ca.location": authority}
+    return login | {"security.protocol": "SASL_PLAINTEXT"}
 
 
 def report(event: str, detail: object = "") -> None:
@@ -110,7 +120,8 @@ def kafka_producer(setup: Setup) -> Any:
         report(*(("error", record.error()) if record.error() else ("received", int(record.key()))))
 
     # The library logs the settings that only the other role uses, and ignores them.
-    settings = {"bootstrap.servers": ",".join(setup.addresses), **LOGIN, **setup.settings}
+    settings = {"bootstrap.servers": ",".join(setup.addresses), **setup.settings}
+    settings |= kafka_login(setup.authority)
     consumer = kafka.Consumer(settings)
     consumer.subscribe([setup.name])
     keep_running(read)
@@ -136,8 +147,18 @@ def librdkafka_backlog(setup: Setup) -> None:
     finish()
 
 
-def amqp_urls(setup: Setup) -> list[str]:
-    return [f"amqp://{USER}:{PASSWORD}@{it}" for it in setup.addresses]
+def amqp_urls(addresses: Sequence[str]) -> list[str]:
+    return [f"amqp://{USER}:{PASSWORD}@{it}" for it in addresses]
+
+
+def pika_targets(addresses: Sequence[str], authority: str) -> list[Any]:
+    import pika
+
+    targets = [pika.URLParameters(it) for it in amqp_urls(addresses)]
+    if context := tls_context(authority):
+        for target in targets:
+            target.ssl_options = pika.SSLOptions(context, target.host)
+    return targets
 
 
 def on_channel(setup: Setup, work: Callable[[Any, Callable[[], None]], None]) -> None:
@@ -147,7 +168,7 @@ def on_channel(setup: Setup, work: Callable[[Any, Callable[[], None]], None]) ->
     """
     import pika
 
-    targets = [pika.URLParameters(it) for it in amqp_urls(setup)]
+    targets = pika_targets(setup.addresses, setup.authority)
     while True:
         has_worked = threading.Event()
         try:
@@ -222,7 +243,7 @@ def pika_backlog(setup: Setup) -> None:
     tags, body = itertools.count(1), os.urandom(BACKLOG_MESSAGE_BYTES)
     start_pika_consumer(setup)
     wait_for_start()
-    target = pika.URLParameters(amqp_urls(setup)[0])
+    target = pika_targets(setup.addresses, setup.authority)[0]
     connection = pika.SelectConnection(target, open_channel, fail, fail)
     connection.ioloop.start()
     finish()
@@ -234,8 +255,10 @@ def celery_task(setup: Setup) -> Any:
     def receive(number: str) -> None:
         report("received", number)
 
-    app = Celery(broker=amqp_urls(setup), task_default_queue=setup.name)
+    app = Celery(broker=amqp_urls(setup.addresses), task_default_queue=setup.name)
     app.conf.update(setup.settings)
+    if setup.authority:
+        app.conf.broker_use_ssl = {"ca_certs": setup.authority, "cert_reqs": ssl.CERT_REQUIRED}
     # Without confirms, `delay()` would not tell whether the broker has the task.
     app.conf.broker_transport_options |= {"confirm_publish": True}
     return app.task(receive, name="receive")
@@ -260,8 +283,18 @@ def celery(setup: Setup) -> None:
     finish()
 
 
+def sqs_client(setup: Setup, address: str, **config: Any) -> Any:
+    from boto3 import Session
+    from botocore.config import Config
+
+    key, url = setup.settings["key"], f"{'https' if setup.authority else 'http'}://{address}"
+    session = Session(key["id"], key["secret"], region_name="us-east-1")
+    return session.client(
+        "sqs", endpoint_url=url, verify=setup.authority or None, config=Config(**config)
+    )
+
+
 def boto3(setup: Setup) -> None:
-    import boto3
     from _balancer import balance
 
     def read() -> None:
@@ -270,10 +303,8 @@ def boto3(setup: Setup) -> None:
             report("received", message["Body"])
             client.delete_message(QueueUrl=url, ReceiptHandle=message["ReceiptHandle"])
 
-    key = setup.settings["key"]
-    endpoint = balance({it: setup.settings["http"][it] for it in setup.addresses})
-    session = boto3.Session(key["id"], key["secret"], region_name="us-east-1")
-    client = session.client("sqs", endpoint_url=f"http://{endpoint}")
+    nodes = {it: setup.settings["http"][it] for it in setup.addresses}
+    client = sqs_client(setup, balance(nodes, tls_context(setup.authority)))
     url = client.get_queue_url(QueueName=setup.name)["QueueUrl"]
     keep_running(read)
     write(lambda body: client.send_message(QueueUrl=url, MessageBody=body))
@@ -329,7 +360,13 @@ def storm(setup: Setup) -> None:
     from _storm import connect_all
 
     wait_for_start()
-    connect_all(setup.addresses[0], setup.settings["count"])
+    connect_all(setup)
+
+
+def readers(setup: Setup) -> None:
+    from _readers import READERS
+
+    READERS[setup.settings["reader"]](setup).run()
 
 
 if __name__ == "__main__":

@@ -13,6 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import java
+from _readers import READERS, WRITE_BYTES_MAX
 from _rows import ROWS
 from _systems import SYSTEMS
 from _traffic import CLIENTS
@@ -20,6 +21,8 @@ from harness import log_tails
 from network import Skipped
 
 SKIPPED = 77
+# A backlog of smaller messages would measure the clients' CPU time instead of the link.
+MESSAGE_BYTES_MIN = 1000
 # The end of a PID namespace's first process ends all others, whatever state the row is in.
 UNSHARE = ["unshare", "--pid", "--fork", "--kill-child", "--mount-proc"]
 UNSHARE += ["--map-root-user"] if os.geteuid() else []
@@ -30,11 +33,19 @@ def parse() -> argparse.Namespace:
     add, names = parser.add_argument, [it.name for it in CLIENTS]
     add("rows", nargs="*", metavar="ROW", help=f"a name or its start: {', '.join(ROWS)}")
     add("--system", choices=SYSTEMS, default="kontiki", help="the broker (kontiki)")
-    add("--seconds", type=int, default=90, metavar="N", help="of a fault (90); full links: twice")
+    add(
+        "--seconds", type=int, default=90, metavar="N", help="of a fault (90); limited links: twice"
+    )
     add("--jobs", type=int, default=1, metavar="N", help="rows that run at once (1)")
     add("--clients", type=lambda it: it.split(","), default=names, help=",".join(names))
     add("--untimed", action="store_true", help="end a fault once all clients work; judge no times")
     add("--keep", type=Path, metavar="DIR", help="save the logs of the nodes and clients")
+    drain = parser.add_argument_group("the rows drain-*, which ignore --clients").add_argument
+    kinds = ",".join(READERS)
+    drain("--readers", type=lambda it: it.split(","), default=kinds, metavar="KINDS", help=kinds)
+    drain("--consumers", type=int, default=300, metavar="N", help="of all kinds together (300)")
+    drain("--queues", type=int, default=1, metavar="N", help="or topics or streams, per kind (1)")
+    drain("--message-bytes", type=int, default=50_000, metavar="N", help="of a body (50000)")
     # The arguments of a row's process.
     add("--folder", type=Path, help=argparse.SUPPRESS)
     add("--java", action="append", default=[], help=argparse.SUPPRESS)
@@ -44,14 +55,22 @@ def parse() -> argparse.Namespace:
             parser.error(f'no row starts with "{name}"')
     if not {*options.clients} <= {*names}:
         parser.error(f"--clients takes some of {','.join(names)}")
-    if min(options.seconds, options.jobs) < 1:
-        parser.error("--seconds and --jobs must be at least 1")
+    if min(options.seconds, options.jobs, options.queues) < 1:
+        parser.error("--seconds, --jobs and --queues must be at least 1")
+    if len({*options.readers} & {*READERS}) < len(options.readers):
+        parser.error(f"--readers takes some of {kinds}, each once")
+    if options.consumers < (needed := len(options.readers) * options.queues):
+        parser.error(f"--consumers must be at least {needed}: one for each queue of each reader")
+    if not MESSAGE_BYTES_MIN <= options.message_bytes <= WRITE_BYTES_MAX:
+        parser.error(f"--message-bytes must be from {MESSAGE_BYTES_MIN} to {WRITE_BYTES_MAX}")
     return options
 
 
 def run_row(options: argparse.Namespace) -> int:
+    row = ROWS[options.folder.name]
+    options.layout = row.layout
     try:
-        misses = ROWS[options.folder.name][0](options).misses
+        misses = row.run(options).misses
     except Skipped as reason:
         print(f"  {reason}")
         return SKIPPED
@@ -81,7 +100,7 @@ def run_rows(options: argparse.Namespace, folder: Path) -> list[str]:
         return result
 
     system, prefixes = SYSTEMS[options.system], tuple(options.rows or [""])
-    rows = [it for it in ROWS if it.startswith(prefixes) and ROWS[it][1] in ("", *system.protocols)]
+    rows = [it for it in ROWS if it.startswith(prefixes) and ROWS[it].suits(system)]
     if subprocess.run([*UNSHARE, "true"]).returncode:
         print("skip   all rows: they need root, or the permission to create user namespaces")
         return ["skip"] * len(rows)
