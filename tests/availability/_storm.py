@@ -1,6 +1,7 @@
 """AMQP clients that all connect at once. Each consumes from an exclusive queue."""
 
 import asyncio
+from asyncio import sslproto
 
 from _amqp import Connection
 from pika import spec
@@ -23,6 +24,14 @@ async def connect(setup: Setup, number: int) -> None:
 
 def connect_all(setup: Setup) -> None:
     async def main() -> None:
-        await asyncio.gather(*(connect(setup, it) for it in range(setup.settings["count"])))
+        clients = []
+        for number in range(setup.settings["count"]):
+            clients.append(asyncio.create_task(connect(setup, number)))
+            # Otherwise all sockets would connect seconds before the first TLS handshake starts, and
+            # the node would close them as silent.
+            await asyncio.sleep(0)
+        await asyncio.gather(*clients)
 
+    # The default buffers of 256 KiB would take a gigabyte.
+    sslproto.SSLProtocol.max_size = 16 * 1024
     asyncio.run(main())
