@@ -35,6 +35,14 @@ CELERY_CONTROL = Kind(
     "amqp",
     {"worker_enable_remote_control": False, "flags": ["--without-mingle"]},
 )
+# A worker also waits until its events have reached every worker's gossip queue, on any shard.
+CELERY_WITHOUT_EVENTS = replace(
+    CELERY_CONTROL,
+    settings={
+        **CELERY_CONTROL.settings,
+        "flags": ["--without-mingle", "--without-gossip", "--without-heartbeat"],
+    },
+)
 
 
 def restart(options: Options) -> Trial:
@@ -108,7 +116,7 @@ def in_minority(system: System) -> Roles:
 
 
 def zone_split(options: Options) -> Trial:
-    trial = Trial(options, [CELERY_CONTROL], assign=in_minority)
+    trial = Trial(options, [CELERY_WITHOUT_EVENTS], assign=in_minority)
     return endure(trial, cut(trial.system, trial.roles.first, trial.nodes[2:]), 10)
 
 
