@@ -193,12 +193,12 @@ impl Broker {
         let stores = kontiki_events::Events::new(&node, &topics);
         report_to_health(&cluster, auth.clone(), Arc::clone(&stores));
         let lookups = Lookups::new(&node, &groups);
-        let tracking = kontiki_tracking::Tracking::new(&node);
         let transactions = Transactions::new(&node, &log, &queues, &groups, &stores);
         let feeds = Feeds::new(&node, &log, &queues, &transactions);
         let services = Arc::new(Services {
             schemas: Schemas::new(&node),
             backups: Backups::new(&node),
+            tracking: kontiki_tracking::Tracking::new(&node),
             node,
             connections: OnceLock::new(),
             dev: OnceLock::new(),
@@ -209,7 +209,6 @@ impl Broker {
             transactions,
             events: stores,
             lookups,
-            tracking,
             feeds,
             sampler: Sampler::default(),
             clients: Default::default(),

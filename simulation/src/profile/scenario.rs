@@ -72,19 +72,7 @@ impl SeedParams {
                 // same leader.
                 self.cluster.leader_keep_ms = 600_000;
             }
-            Scenario::SlowRebuild => {
-                // Limit the bandwidth between nodes, so that sending the snapshot takes about 8 s.
-                // The log grows by far more entries than it normally keeps in that time.
-                self.clients = vec![Workload::BusyWriter, Workload::BallastWriter];
-                self.peer_window_bytes = 64 << 10;
-                let (round_trip_ms_max, log_entries_keep) = (150, 200);
-                self.raft =
-                    kontiki_raft::Options { round_trip_ms_max, log_entries_keep, ..defaults };
-                (self.latency_max, self.sync_ms) = (Duration::from_millis(2), 2);
-                // Disable automatic leader balancing, because a leader change would restart the
-                // snapshot transfer.
-                self.cluster.leader_keep_ms = 600_000;
-            }
+            Scenario::SlowRebuild => self.slow_down_rebuild(),
             // The scenario waits for the learner of one leader.
             Scenario::LeaderWithLearner => self.cluster.leader_keep_ms = 600_000,
             Scenario::LostNode => {
@@ -106,6 +94,20 @@ impl SeedParams {
             | Scenario::MinorityLeader => {}
         }
         self
+    }
+
+    fn slow_down_rebuild(&mut self) {
+        // Limit the bandwidth between nodes, so that sending the snapshot takes about 8 s.
+        // The log grows by far more entries than it normally keeps in that time.
+        self.clients = vec![Workload::BusyWriter, Workload::BallastWriter];
+        self.peer_window_bytes = 64 << 10;
+        let (round_trip_ms_max, log_entries_keep) = (150, 200);
+        self.raft =
+            kontiki_raft::Options { round_trip_ms_max, log_entries_keep, ..Default::default() };
+        (self.latency_max, self.sync_ms) = (Duration::from_millis(2), 2);
+        // Disable automatic leader balancing, because a leader change would restart the
+        // snapshot transfer.
+        self.cluster.leader_keep_ms = 600_000;
     }
 
     /// Uses the default timeouts, because with shorter ones an election would replace the leader.

@@ -124,6 +124,21 @@ fn a_stream_that_stops_reading_delays_no_other() {
     });
 }
 
+#[test]
+fn a_consumer_that_waits_for_its_link_keeps_its_priority() {
+    let (mut drain, [high, low]): (_, [Deliveries; 2]) = (Drain::new(10), Default::default());
+    drain.add_queue(BACKLOG, &[]);
+    for (node, priority, deliveries) in [(READER, 10, &high), (LEADER, 0, &low)] {
+        let reader =
+            readers::prioritized_stream(node, BACKLOG, (100, priority), deliveries.clone());
+        drain.it.cluster.add_client(ClientHost::Readers, reader);
+    }
+    drain.it.wait_ms(1_000);
+    drain.fill(BACKLOG, 60, MESSAGE_BYTES);
+    drain.it.wait_ms(3_000);
+    assert_eq!([high, low].map(|it| it.counts().numbers.len()), [60, 0]);
+}
+
 /// A cluster with a backlog. Its links are fast until the drain begins.
 struct Drain {
     it: Situation,

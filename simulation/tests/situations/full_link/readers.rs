@@ -117,21 +117,32 @@ pub fn amqp(queue: &str, deliveries: Deliveries) -> Reader {
 }
 
 async fn open_stream(
+    node: u32,
     first: v1::StreamingReceiveRequest,
 ) -> (mpsc::Sender<v1::StreamingReceiveRequest>, Streaming<v1::StreamingReceiveResponse>) {
     let (requests, outgoing) = mpsc::channel(1);
     requests.send(first).await.unwrap();
-    let mut queues = QueueClient::new(connections::grpc(READER).await.unwrap());
+    let mut queues = QueueClient::new(connections::grpc(node).await.unwrap());
     let opened = queues.streaming_receive(ReceiverStream::new(outgoing)).await;
     (requests, opened.unwrap().into_inner())
 }
 
 /// Consumes over a gRPC stream, and renews its credit with each acknowledgement.
 pub fn stream(queue: &str, credit: u32, deliveries: Deliveries) -> Reader {
-    let first =
-        v1::StreamingReceiveRequest { queue: queue.to_owned(), credit, ..Default::default() };
+    prioritized_stream(READER, queue, (credit, 0), deliveries)
+}
+
+/// Like [`stream`], on any node and with a consumer priority.
+pub fn prioritized_stream(
+    node: u32,
+    queue: &str,
+    (credit, priority): (u32, i32),
+    deliveries: Deliveries,
+) -> Reader {
+    let queue = queue.to_owned();
+    let first = v1::StreamingReceiveRequest { queue, credit, priority, ..Default::default() };
     Box::pin(async move {
-        let (requests, mut responses) = open_stream(first).await;
+        let (requests, mut responses) = open_stream(node, first).await;
         loop {
             let messages = responses.message().await.unwrap().unwrap().messages;
             let credit = messages.len() as u32;
@@ -153,7 +164,7 @@ pub fn stalled_stream(queue: &str) -> Reader {
     let (queue, credit) = (queue.to_owned(), 1_000);
     Box::pin(async move {
         let first = v1::StreamingReceiveRequest { queue, credit, ..Default::default() };
-        let _open = open_stream(first).await;
+        let _open = open_stream(READER, first).await;
         sleep(FOREVER).await;
     })
 }
