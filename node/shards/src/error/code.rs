@@ -191,8 +191,6 @@ impl Code {
     pub const OFFSET_METADATA: Self = Self(1114);
     /// The partition is not, or no longer, assigned to the member.
     pub const GROUP_NOT_ASSIGNED: Self = Self(1115);
-    /// The group's shard has reached its limit of groups that never expire.
-    pub const PERMANENT_GROUPS_LIMIT: Self = Self(1116);
     /// A member of the group subscribes to the topic whose offsets were to be deleted.
     pub const GROUP_SUBSCRIBED: Self = Self(1210);
     /// The requested timeout of a transaction is out of range.
@@ -217,6 +215,8 @@ impl Code {
     pub const APPEND_TOO_LARGE: Self = Self(1138);
     /// Other clients kept changing the subject until the request timed out.
     pub const SUBJECT_CHANGED: Self = Self(320);
+    /// The group's shard has reached its limit of groups that never expire.
+    pub const PERMANENT_GROUPS_LIMIT: Self = Self(340);
     /// The schema registry has no such subject.
     pub const SUBJECT_NOT_FOUND: Self = Self(1140);
     /// The subject has no such version.

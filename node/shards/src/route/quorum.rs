@@ -150,13 +150,14 @@ impl Router {
         }
         let now = Instant::now();
         // Ignore shards that still have a working leader on another node: it may reach voters that
-        // this node cannot.
-        lacking.retain(|shortfall| shortfall.is_halted() || !self.is_led_elsewhere(shortfall, now));
+        // this node cannot. If it did for an isolated node, it would have become its relay.
+        let is_isolated = self.is_isolated();
+        lacking.retain(|it| it.is_halted() || is_isolated || !self.is_led_elsewhere(it, now));
         quorums.any.store(!lacking.is_empty(), Ordering::Relaxed);
         quorums.by_shard.send_if_modified(|by_shard| {
             let entry = |shortfall: QuorumShortfall| {
                 let since = by_shard.get(&shortfall.shard).map_or(now, |known| known.since);
-                let is_refused = shortfall.is_halted() || self.is_isolated();
+                let is_refused = shortfall.is_halted() || is_isolated;
                 (shortfall.shard, MissingQuorum { since, is_refused, shortfall })
             };
             let all: BTreeMap<ShardId, MissingQuorum> = lacking.into_iter().map(entry).collect();

@@ -72,7 +72,7 @@ impl Rejection {
             Self::SwitchConflict(_) => 294,
             Self::Transaction(rejection) => rejection.code(),
             Self::Schema(rejection) => rejection.code(),
-            Self::PermanentGroupsLimit(_) => 1116,
+            Self::PermanentGroupsLimit(_) => 340,
         }
     }
 }

@@ -45,7 +45,7 @@ fn samples() -> Vec<(u16, Rejection)> {
         (291, Rejection::NotRestorable("in use".to_owned())),
         (293, Rejection::Fenced("north".to_owned())),
         (294, Rejection::SwitchConflict("undone".to_owned())),
-        (1116, Rejection::PermanentGroupsLimit(25_000)),
+        (340, Rejection::PermanentGroupsLimit(25_000)),
     ]
 }
 

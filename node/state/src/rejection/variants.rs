@@ -588,6 +588,6 @@ pub enum Rejection {
     Schema(#[n(0)] super::SchemaRejection),
     /// The shard has reached this limit of consumer groups that never expire.
     #[error(fmt = group::permanent_groups_limit)]
-    #[n(1116)]
+    #[n(340)]
     PermanentGroupsLimit(#[n(0)] u32),
 }

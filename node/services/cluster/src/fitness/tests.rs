@@ -136,8 +136,9 @@ fn a_minority_keeps_only_the_clients_that_it_can_serve() {
 fn a_majority_without_the_catalog_sends_its_clients_to_the_side_that_has_it() {
     let mut model = split(&[&[1, 2, 3], &[3, 4, 5]], false);
     model.run(SETTLE_MS);
-    let (partial, full) = (Isolation::Partial, Isolation::Full);
-    assert_eq!(model.isolations(), [SERVING, SERVING, partial, full, full]);
+    let mut expected = [SERVING, SERVING, Isolation::Full, Isolation::Full, Isolation::Full];
+    expected[model.leaders[1].unwrap() as usize - 1] = Isolation::Partial;
+    assert_eq!(model.isolations(), expected);
 }
 
 #[test]

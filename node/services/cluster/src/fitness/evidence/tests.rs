@@ -108,7 +108,7 @@ fn one_peer_that_reaches_a_node_is_enough_for_a_relay_but_not_for_a_demotion() {
 }
 
 #[test]
-fn a_majority_is_in_the_minority_only_if_a_peer_still_hears_the_catalogs_quorum() {
+fn a_majority_is_in_the_minority_only_if_other_nodes_probably_have_the_catalogs_quorum() {
     let mut nodes = Nodes::new(5);
     let is_in_minority = |nodes: &Nodes| {
         Evidence { catalog_voters: vec![1, 2, 3], ..nodes.seen_by(5) }.is_in_minority()
@@ -119,6 +119,8 @@ fn a_majority_is_in_the_minority_only_if_a_peer_still_hears_the_catalogs_quorum(
     assert!(is_in_minority(&nodes));
     // The report of node 3 may be from before nodes 1 and 2 failed.
     nodes.0.get_mut(&3).unwrap().0 = 2_500;
+    assert!(is_in_minority(&nodes), "nodes 1 and 2 may still reach each other");
+    (nodes.link(5, 1).closed, nodes.link(5, 2).closed) = (true, true);
     assert!(!is_in_minority(&nodes));
 }
 
