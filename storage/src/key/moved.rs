@@ -43,7 +43,7 @@ mod tests {
     /// The kinds of a shard's rows that stay: its own, those of the catalog, groups and
     /// transactions, and the partition's row.
     fn staying() -> impl Iterator<Item = u8> {
-        (0..=16).chain(21..=27).chain([30, 31, 73, 74, 80]).chain(52..=61).chain(63..=71)
+        (0..=16).chain(21..=27).chain([30, 31, 73, 74, 75, 80]).chain(52..=61).chain(63..=71)
     }
 
     #[test]
