@@ -50,6 +50,10 @@ async fn stop_flushed(cluster: &mut Cluster, id: u32) {
 /// Returns the offset of `text` in an SST file of the directory `data`, which may be encrypted.
 fn find_text(data: &Path, path: &Path, text: &str) -> Option<u64> {
     let mut bytes = std::fs::read(path).unwrap();
+    // A node that exits during a flush or compaction can leave a file without its header.
+    if bytes.is_empty() {
+        return None;
+    }
     if let Some(file) = process::key_file() {
         let key = directory::read(data, Some(&KeyFile::load(&file).unwrap())).unwrap().unwrap().key;
         StreamCipher::new(&key, &bytes).unwrap().apply(0, &mut bytes);
@@ -144,10 +148,23 @@ async fn damage_single_node(name: &str) -> Cluster {
     cluster
 }
 
+/// Receives and acknowledges `count` jobs, and returns the output. One receive may return fewer.
+fn receive_jobs(cluster: &Cluster, count: usize) -> String {
+    let (mut jobs, mut left) = (String::new(), count);
+    while left > 0 {
+        let output = run(cluster, &format!("queue receive jobs --count {left} --wait 20s --ack"));
+        let received = output.matches("<jobs:").count();
+        assert!((1..=left).contains(&received), "received {received} of {left} jobs: {output}");
+        left -= received;
+        jobs.push_str(&output);
+    }
+    jobs
+}
+
 fn assert_only_lost_batches_are_missing(cluster: &Cluster) {
     assert_topic_has(cluster, (0..BATCHES).filter(|number| *number != 4));
-    let jobs = run(cluster, "queue receive jobs --count 3 --ack");
-    assert!(["<jobs:0>", "<jobs:1>", "<jobs:3>"].iter().all(|it| jobs.contains(it)));
+    let jobs = receive_jobs(cluster, 3);
+    assert!(["<jobs:0>", "<jobs:1>", "<jobs:3>"].iter().all(|it| jobs.contains(it)), "{jobs}");
     let events = run(cluster, "event read order");
     assert!(["<event:2>", "$lost", "<event:4>"].iter().all(|it| events.contains(it)));
 }
@@ -194,6 +211,8 @@ async fn if_every_replica_has_unreadable_rows_only_the_batches_without_a_copy_ar
     for id in 1..=3 {
         cluster.node(id).terminate().await;
         cluster.node(id).start();
+        // Only a ready node is certain to have written its rows to SST files.
+        cluster.node(id).wait_ready().await;
         wait_for_text(&cluster, "cluster health", "healthy: all").await;
     }
     for id in 1..=3 {
@@ -232,12 +251,13 @@ async fn an_outdated_replica_provides_missing_batches_but_no_deleted_ones() {
     fill_topic_queue_and_store(&cluster);
     wait_for_text(&cluster, "cluster health", "healthy: all").await;
     cluster.node(3).terminate().await;
-    run(&cluster, "queue receive jobs --count 5 --ack");
+    receive_jobs(&cluster, 5);
     run(&cluster, "topic delete-records log --partition 0 --before 3");
     for id in [1, 2] {
         stop_flushed(&mut cluster, id).await;
         if id == 1 {
             cluster.node(id).start();
+            cluster.node(id).wait_ready().await;
         }
     }
     cluster.node(1).terminate().await;
