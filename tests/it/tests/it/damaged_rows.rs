@@ -11,6 +11,8 @@ use crate::damaged_batches::{expect_error, run, run_with, skip_command, wait_for
 use crate::recovery::{recover, report, take_data};
 
 const BATCHES: usize = 15;
+/// A block of the log ends with the entry that fills its 32 KiB.
+const FIRST_LOG_BLOCK_BYTES_MAX: u64 = 46 << 10;
 
 /// Starts nodes with one data shard, which store all batches of these tests in rows.
 async fn launch(name: &str, nodes: u32) -> Cluster {
@@ -61,20 +63,22 @@ fn find_text(data: &Path, path: &Path, text: &str) -> Option<u64> {
     files::offsets_of(&bytes, text.as_bytes()).first().map(|at| *at as u64)
 }
 
-/// Damages each SST file that has `text`, and removes its parity.
+/// Damages the copies of `text` in the state and in the log, and removes their files' parity.
 fn damage(data: &Path, text: &str) {
-    let mut count = 0;
-    for path in files::list_recursive(data) {
-        if path.extension() == Some("sst".as_ref())
-            && let Some(at) = find_text(data, &path, text)
-        {
-            files::flip_bit(&path, at).unwrap();
-            // An earlier call may have removed it.
-            let _ = std::fs::remove_file(path.with_extension("parity"));
-            count += 1;
-        }
+    let tables = files::list_recursive(data).into_iter();
+    let tables = tables.filter(|path| path.extension() == Some("sst".as_ref()));
+    let mut copies =
+        Vec::from_iter(tables.filter_map(|it| Some((find_text(data, &it, text)?, it))));
+    copies.sort();
+    let in_state = copies.pop().unwrap_or_else(|| panic!("no SST file has {text}"));
+    // In a slow run, the log's earlier entries are purged already. The entry can then share the
+    // first block with the votes, whose loss prevents a salvage.
+    copies.retain(|(at, _)| *at >= FIRST_LOG_BLOCK_BYTES_MAX);
+    for (at, path) in copies.into_iter().chain([in_state]) {
+        files::flip_bit(&path, at).unwrap();
+        // An earlier call may have removed it.
+        let _ = std::fs::remove_file(path.with_extension("parity"));
     }
-    assert!(count > 0, "no SST file has {text}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -86,7 +90,7 @@ async fn two_replicas_with_different_damaged_rows_heal_from_the_third() {
     for id in [2, 3] {
         stop_flushed(&mut cluster, id).await;
     }
-    // These entries share no block with a vote, or with the end of the log.
+    // These entries share no block with the end of the log.
     for (id, text) in [(2, "<log:4>"), (3, "<log:7>")] {
         damage(&cluster.node(id).spec.data, text);
         cluster.node(id).start();
