@@ -14,6 +14,7 @@ use kontiki_simulation::cluster::{ClientHost, StopMode};
 use kontiki_simulation::history::Ms;
 use kontiki_simulation::trace::Trace;
 use kontiki_simulation::workload::AMQP_SILENCE_MS;
+use kontiki_storage::id::NodeId;
 use tokio::time::{sleep, timeout};
 use v1::queue_client::QueueClient;
 
@@ -108,6 +109,25 @@ fn two_nodes_that_are_split_from_three_keep_only_the_clients_that_they_can_serve
         assert!(is_closed, "{} was not sent elsewhere: {:?}", writer.name(), log.errors.first());
     }
     repair(&mut it, &all);
+}
+
+/// The other three have the catalog's quorum, and must still find the two.
+#[test]
+fn two_of_five_nodes_swap_their_addresses() {
+    let mut it = start([1, 2, 3], [2, 4, 5], 2);
+    place_leader(&mut it, CATALOG, 3);
+    WEST.into_iter().for_each(|node| it.cluster.stop(node, StopMode::Killed));
+    it.cluster.addresses.swap(1, 2);
+    WEST.into_iter().for_each(|node| it.cluster.start(node));
+    it.until("the new addresses", |it| {
+        let recorded = |node| {
+            it.broker(3)
+                .unwrap()
+                .with_catalog(|it| it.node(NodeId(node)).unwrap().spec.peer_address.clone())
+        };
+        WEST.into_iter().all(|node| recorded(node) == it.cluster.addresses.advertised(node))
+    });
+    it.wait_healthy();
 }
 
 /// Starts a cluster with these replicas of the two data shards. Node 1 leads the catalog and the

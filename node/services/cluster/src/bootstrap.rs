@@ -69,8 +69,10 @@ impl Cluster {
         let internal = |error: &dyn std::fmt::Display| Error::internal(error.to_string());
         let raft = &self.0.raft;
         raft.set_cluster(&membership.cluster_id);
-        let members = membership.members.iter();
-        raft.set_peers(&members.map(|(node, at)| (NodeId(*node), at.clone())).collect());
+        let members = membership.members.iter().map(|(node, at)| (NodeId(*node), at.clone()));
+        // Peers learn this node's address when it connects, and the stored one may be outdated.
+        let own = (self.0.node, self.0.spec.peer_address.clone());
+        raft.set_peers(&members.chain([own]).collect());
         if !self.0.opened.swap(true, Ordering::Relaxed) {
             raft.open_replicas().await.map_err(|error| internal(&error))?;
         }
