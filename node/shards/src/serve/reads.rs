@@ -27,6 +27,8 @@ use crate::wire::Request;
 const UNRESERVED_BYTES_MAX: u64 = 1 << 10;
 /// How long a response waits for its turn with its payloads. On a fast link, that is enough.
 const LOADED_WAIT_MAX: Duration = Duration::from_millis(50);
+/// The same for a response that has waited for a turn already, and then lost it to a slow disk.
+const RELOADED_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// A read that has arrived on a stream.
 struct StreamedRead {
@@ -132,7 +134,7 @@ impl Node {
     ) -> Result<ReadOutput, Error> {
         let until = Instant::now() + Duration::from_millis(request.wait_ms().into());
         let mut bytes_max = if request.is_filtered() { u64::MAX } else { flow.room() };
-        let mut turn = None;
+        let (mut turn, mut wait) = (None, LOADED_WAIT_MAX);
         loop {
             let reading = self.dispatch_read(shard, request.cut_to(bytes_max), deadline);
             let output = outbox::release_if_slow(pin!(reading), || turn = None).await?;
@@ -140,16 +142,21 @@ impl Node {
             let reserved = turn.take().as_ref().map_or(0, outbox::Reservation::bytes);
             if bytes <= UNRESERVED_BYTES_MAX
                 || is_covered(bytes, reserved)
-                || flow.wait_for_turn(bytes, Instant::now() + LOADED_WAIT_MAX).await.is_some()
+                || flow.wait_for_turn(bytes, Instant::now() + wait).await.is_some()
             {
                 return Ok(output);
             }
             drop(output);
             // A response that exceeds its limit cannot be cut further.
-            bytes_max = if bytes > bytes_max { bytes } else { bytes.min(flow.room()) };
-            let granted = flow.wait_for_turn(bytes_max, outbox::turn_deadline(until, deadline));
+            let is_cut = bytes <= bytes_max && !request.is_filtered();
+            let wanted = if is_cut { bytes.min(flow.room()) } else { bytes };
+            if !request.is_filtered() {
+                bytes_max = wanted;
+            }
+            let granted = flow.wait_for_turn(wanted, outbox::turn_deadline(until, deadline));
             turn = Some(granted.await.ok_or_else(outbox::full_link_error)?);
             request.set_wait_ms(0);
+            wait = RELOADED_WAIT_MAX;
         }
     }
 

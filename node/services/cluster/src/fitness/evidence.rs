@@ -107,7 +107,7 @@ impl Evidence<'_> {
         let heard = self.heard_nodes();
         heard.len() < self.members.len()
             && !has_quorum(&self.catalog_voters, |voter| heard.contains(&voter))
-            && (!self.is_majority(heard.len()) || self.has_seen_other_quorum())
+            && (!self.is_majority(heard.len()) || self.others_have_quorum())
     }
 
     /// Counts the peers that have had a good link to `target` since this node's has failed.

@@ -135,10 +135,14 @@ fn a_minority_keeps_only_the_clients_that_it_can_serve() {
 #[test]
 fn a_majority_without_the_catalog_sends_its_clients_to_the_side_that_has_it() {
     let mut model = split(&[&[1, 2, 3], &[3, 4, 5]], false);
-    model.run(SETTLE_MS);
-    let mut expected = [SERVING, SERVING, Isolation::Full, Isolation::Full, Isolation::Full];
-    expected[model.leaders[1].unwrap() as usize - 1] = Isolation::Partial;
-    assert_eq!(model.isolations(), expected);
+    for _ in 0..2 {
+        model.run(SETTLE_MS);
+        let mut expected = [SERVING, SERVING, Isolation::Full, Isolation::Full, Isolation::Full];
+        expected[model.leaders[1].unwrap() as usize - 1] = Isolation::Partial;
+        assert_eq!(model.isolations(), expected);
+        // It then has no report of its own from the other side.
+        model.restart(5);
+    }
 }
 
 #[test]

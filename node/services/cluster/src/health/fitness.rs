@@ -71,13 +71,13 @@ fn isolated(node: NodeId, isolation: Isolation) -> Option<Problem> {
         Isolation::None => return None,
         Isolation::Partial => format!(
             "node {node} is cut off from the catalog's quorum, and sends its AMQP clients to other \
-             nodes; it serves only the shards whose quorum it reaches"
+             nodes; it serves only the shards that have a quorum on its side"
         ),
         Isolation::Full => format!("node {node} is isolated, and sends its clients to other nodes"),
     };
     let advice = format!(
-        "repair the network. If the other nodes have a quorum, they serve its clients: ask one of \
-         them before you follow other advice ({RUNBOOK})"
+        "repair the network, or start the nodes that have lost power. If the other nodes have a \
+         quorum, they serve its clients: ask one of them before you follow other advice ({RUNBOOK})"
     );
     Some(Problem { nodes: vec![node], ..problem(ProblemKind::Isolated, text, advice) })
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kontiki_shards::Error;
-use kontiki_shards::outbox::Reservation;
+use kontiki_shards::outbox::{Reservation, full_link_error};
 use kontiki_state::queue::{Acquire, ConsumerWakeup, Grant};
 use tokio::time::Instant;
 
@@ -139,8 +139,17 @@ impl Scheduler {
     fn finish_due(&mut self, observed: u64, is_over: impl Fn(&Self, &Receiver) -> bool) {
         let due = self.due.range(..=observed).map(|id| &self.receivers[id]);
         let over = due.filter(|it| it.requested == 0 && is_over(self, it));
-        for id in Vec::from_iter(over.map(|receiver| receiver.id)) {
-            self.update(id, Receiver::finish);
+        // Without a wait time, an empty response would mean that the queue is empty.
+        let is_refused = |it: &Receiver| {
+            let is_late = it.has_given_up && it.params.wanted.polls;
+            is_late && self.links.blocks(it) && self.leasable() > 0
+        };
+        for (id, is_refused) in Vec::from_iter(over.map(|it| (it.id, is_refused(it)))) {
+            if is_refused {
+                self.fail(id, full_link_error());
+            } else {
+                self.update(id, Receiver::finish);
+            }
         }
     }
 

@@ -6,7 +6,7 @@ use std::task::{Poll, Waker};
 use std::time::Duration;
 
 use kontiki_shards::Error;
-use kontiki_shards::outbox::{Flow, Reservation, full_link_error};
+use kontiki_shards::outbox::{Flow, Reservation};
 use kontiki_state::queue::{Acquire, Grant};
 use tokio::time::Instant;
 
@@ -200,10 +200,6 @@ impl Receiver {
 
     /// Responds without messages to a receive that [is due](Self::is_due).
     pub(super) fn finish(&mut self) {
-        // Without a wait time, an empty response would mean that the queue is empty.
-        if self.has_given_up && self.params.wanted.polls {
-            return self.end(Err(full_link_error()));
-        }
         if self.is_expired || !self.is_standing() {
             return self.end(Ok(()));
         }
