@@ -75,6 +75,10 @@ pub struct Lineage {
     /// has lost. `None` if no restore has set one.
     #[n(3)]
     pub event_offset_min: Option<u64>,
+    /// Whether the backup is so old that its data shards need
+    /// [`queue_updates`](crate::restore::NewEra::queue_updates).
+    #[cbor(n(4), with = "crate::codec::unset", has_nil)]
+    pub needs_sparing: bool,
 }
 
 /// For each restore from a backup, the offset from which a queue's messages were stored after that

@@ -16,6 +16,7 @@ use minicbor::{Decode, Encode};
 
 use crate::codec;
 use crate::era::Era;
+use crate::partition;
 use crate::rejection::Rejection;
 
 const VERSION: u8 = 1;
@@ -180,6 +181,10 @@ pub struct NewEra {
     /// Whether the data is current, because a planned switch has just fenced its cluster.
     #[cbor(n(4), with = "crate::codec::unset", has_nil)]
     pub is_planned: bool,
+    /// The `UpdateSettings` commands that a data shard below level 3 may have missed. It applies
+    /// them and raises itself in the same step, so that it spares messages from their limits too.
+    #[cbor(n(5), with = "crate::codec::unset", has_nil)]
+    pub queue_updates: Vec<partition::Command>,
 }
 
 impl RestoreCommand {

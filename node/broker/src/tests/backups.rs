@@ -23,7 +23,7 @@ use crate::{Code, Kind, Listener, Options, Protocol, Routing, Session};
 
 /// A complete backup, as a client would store it.
 pub(super) struct StoredBackup {
-    begun: BackupInfo,
+    pub(super) begun: BackupInfo,
     pub(super) parts: BTreeMap<ShardId, Vec<BackupPart>>,
 }
 
@@ -72,7 +72,7 @@ impl StoredBackup {
     }
 
     /// Restores the backup as if a first call had ended right after finishing the catalog.
-    async fn restore_after_interrupted_finish(&self, node: &TestNode) {
+    pub(super) async fn restore_after_interrupted_finish(&self, node: &TestNode) {
         use kontiki_state::restore::{NewEra, RestoreCommand};
         let (backup, session, mut counts) = (self.begun.backup, &node.session, BTreeMap::new());
         session.begin_restore(self.contents()).await.unwrap();

@@ -2,23 +2,28 @@
 //! the state machines. The tests then use it through the services of this release.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use bytes::Bytes;
+use kontiki_proto::node::{HoldShardsRequest, ReleaseShardsRequest};
 use kontiki_shards::batch::{self, Record};
 use kontiki_shards::is_ready_leader;
 use kontiki_state::catalog::access::Password;
 use kontiki_state::catalog::{
-    self, CreateTopic, CreateUser, FeatureRange, Origin, PartitionPlacement,
+    self, AlterTopic, CreateTopic, CreateUser, FeatureRange, Origin, PartitionPlacement,
 };
 use kontiki_state::partition;
-use kontiki_state::queue::{self, Acquire, Enqueue, QueueSettings};
+use kontiki_state::queue::{self, Acquire, Enqueue, Overflow, QueueSettings};
+use kontiki_state::restore::BackupId;
 use kontiki_state::settings::Overrides;
 use kontiki_state::shard::{Command, Reply, decode_outcome};
 use kontiki_storage::id::ShardId;
 use kontiki_storage::memory::{CrashRetention, Disk};
 
+use super::backups::StoredBackup;
 use super::consumers::bodies;
-use super::node::{BEGIN_MS, TestNode, eventually, node_of_release, node_on, record};
+use super::node::{BEGIN_MS, TestNode, eventually, node_at, node_of_release, node_on, record};
+use crate::backup::BackupInfo;
 use crate::cluster::ProblemKind;
 use crate::queues::{CONSUMED_LABEL, Departure};
 use crate::{FeatureLevel, Options};
@@ -105,6 +110,38 @@ impl OldNode {
             self.apply(at.shard, enqueue.into(), vec![payload]).await;
         }
         at
+    }
+
+    /// Takes a backup with the requests of a peer, because a client's are refused below the floor.
+    async fn back_up(&self) -> StoredBackup {
+        let (core, backups) = (self.0.broker.node(), &self.0.broker.services.backups);
+        let (backup, id) = (BackupId([7; 16]), Bytes::from_static(&[7; 16]));
+        let all = DATA_SHARDS.into_iter().chain([ShardId::CATALOG]);
+        let shards: BTreeMap<_, _> = all.map(|shard| (shard, core.id)).collect();
+        let numbers = shards.keys().map(|shard| shard.0).collect();
+        let hold = HoldShardsRequest { backup: id.clone(), shards: numbers, hold_ms: 1_000 };
+        assert_eq!(backups.handle_hold(hold).await.failure, None);
+        assert_eq!(backups.handle_release(ReleaseShardsRequest { backup: id }).await.failure, None);
+        let mut parts = BTreeMap::new();
+        for &shard in shards.keys() {
+            let read = backups.read(backup, (shard, core.id), Bytes::new(), Vec::new(), false);
+            let (mut read, mut stored) = (read.await.expect("the copy exists"), Vec::new());
+            while let Some(part) = read.recv().await {
+                stored.extend(Some(part.expect("readable")).filter(|part| !part.last));
+            }
+            parts.insert(shard, stored);
+        }
+        let cluster = core.catalog.read(|it| it.cluster().cloned()).expect("bootstrapped");
+        let begun = BackupInfo {
+            backup,
+            cluster_id: cluster.cluster_id,
+            time_ms: BEGIN_MS,
+            feature_level: cluster.feature_level,
+            fenced_ms: None,
+            paused: Duration::ZERO,
+            shards,
+        };
+        StoredBackup { begun, parts }
     }
 
     /// Restarts the node with this release, and waits until it has raised itself to the floor.
@@ -197,4 +234,42 @@ async fn health_warns_of_users_that_an_old_release_has_restored_until_each_is_de
         node.session.set_user_origin(name.to_owned(), origin).await.unwrap();
     }
     eventually("the warning ends", || warning().is_none()).await;
+}
+
+/// Returns a backup of a queue `q` with ten messages, whose limit of 3 only the catalog has.
+async fn backup_during_a_change(level: FeatureLevel) -> StoredBackup {
+    let old = OldNode::at(level).await;
+    let unlimited = QueueSettings { overflow: Overflow::DropHead, ..QueueSettings::default() };
+    let at = old.create_queue("q", unlimited.clone(), &["x"; 10]).await;
+    let owner = old.0.broker.with_catalog(|it| it.partition(at.partition));
+    let alter = catalog::Command::AlterTopic(AlterTopic {
+        topic: owner.expect("the queue exists").topic,
+        set: Overrides::default(),
+        reset: Vec::new(),
+        settings_version: None,
+        validate_only: false,
+        queue: Some(QueueSettings { length_max: 3, ..unlimited }),
+    });
+    old.apply(ShardId::CATALOG, alter.into(), Vec::new()).await;
+    old.back_up().await
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restore_spares_old_messages_from_a_limit_that_only_the_catalog_had() {
+    for (level, is_interrupted) in [(1, false), (2, false), (2, true)] {
+        let stored = Box::pin(backup_during_a_change(FeatureLevel(level))).await;
+        let node = Box::pin(node_at(Disk::new(), BEGIN_MS + 60_000)).await;
+        if is_interrupted {
+            Box::pin(stored.restore_after_interrupted_finish(&node)).await;
+        } else {
+            Box::pin(stored.restore(&node.session)).await;
+        }
+        node.pass(5).await;
+        assert_eq!(node.describe("q").await.available, 10, "level {level}");
+        for body in 0..5 {
+            node.send_one("q", vec![body]).await;
+        }
+        node.pass(5).await;
+        assert_eq!(node.describe("q").await.available, 13, "the limit applies to later messages");
+    }
 }

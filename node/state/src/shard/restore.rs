@@ -109,6 +109,8 @@ pub(super) fn apply(
             transaction::restore::finish(view, batch, space)?;
             load_restored(machine, view, batch, space)?;
             effects.push(Effect::Restored);
+            let updates = command.new_era().map_or(&[][..], |new| new.queue_updates.as_slice());
+            update_old_queues(machine, Context { view, stamp, payloads, batch, effects }, updates)?;
         }
         (Step::AlreadyApplied | Step::StorePart | Step::Complete, _) => {
             return Ok(Ok(progress.done));
@@ -159,6 +161,27 @@ fn load_restored(
         super::fence::load(&MergedView::new(view, batch), space)?,
         senders,
     );
+    Ok(())
+}
+
+/// Applies [`queue_updates`](crate::restore::NewEra::queue_updates), and then the sparing raise.
+/// A send between the two would drop the messages above a lowered limit.
+fn update_old_queues(
+    machine: &mut ShardMachine,
+    mut context: Context<'_>,
+    updates: &[Command],
+) -> Result<(), Error> {
+    if let ShardMachine::Partitions(partitions, queues, ..) = machine
+        && partitions.level().needs_sparing()
+        && !updates.is_empty()
+    {
+        let raise = Command::RaiseLevel { level: FeatureLevel::SPARING_RAISES };
+        for command in updates.iter().chain([&raise]) {
+            super::machine::begin(partitions, queues, context.batch);
+            // A rejection changes nothing. The backup may lack the partition of a new queue.
+            let _ = partitions.apply(queues, context.reborrow(), command)?;
+        }
+    }
     Ok(())
 }
 

@@ -18,7 +18,8 @@ impl Backups {
     pub(super) fn new_era(&self, era: Era, ends: QueueEnds) -> NewEra {
         let (grace_until_ms, wall_ms) = (Some(self.node.grace_until_ms()), self.node.wall_ms());
         let is_planned = self.node.catalog.read(|catalog| catalog.has_just_switched(wall_ms));
-        NewEra { era, ends, grace_until_ms, interrupts_leases: true, is_planned }
+        let queue_updates = Vec::new();
+        NewEra { era, ends, grace_until_ms, interrupts_leases: true, is_planned, queue_updates }
     }
 
     /// Returns the terms for data shards, with the end of the catalog's period. If the restore was

@@ -12,7 +12,7 @@ use kontiki_raft::checksum;
 use kontiki_shards::{Code, Error, Kind, boxed};
 use kontiki_state::Rejection;
 use kontiki_state::catalog::access::can_have_password;
-use kontiki_state::catalog::{AlterUser, Catalog, Command, FeatureLevel, Origin};
+use kontiki_state::catalog::{AlterUser, Catalog, Command, FeatureLevel, Origin, Topic};
 use kontiki_state::era::Era;
 use kontiki_state::mutant::{self, Mutant};
 use kontiki_state::partition;
@@ -55,6 +55,26 @@ fn unmarked_users(catalog: &Catalog) -> Vec<String> {
     let in_doubt =
         users.filter(|user| user.origin != Some(Origin::External) && user.password.is_none());
     in_doubt.map(|user| user.name.clone()).collect()
+}
+
+/// Returns a shard's [`NewEra::queue_updates`]. The backup may have been taken when only the
+/// catalog had a lowered limit.
+fn queue_updates(catalog: &Catalog, shard: ShardId) -> Vec<partition::Command> {
+    if catalog.lineage().is_none_or(|lineage| !lineage.needs_sparing) {
+        return Vec::new();
+    }
+    let update = |topic: &Topic| {
+        let at = topic.partitions.iter().find(|at| at.shard == shard)?;
+        // An adoption since the restore spares all messages itself, but only after the raise.
+        let queue = topic.queue.as_deref().filter(|queue| !queue.is_adopted)?;
+        Some(partition::Command::UpdateSettings {
+            partition: at.partition,
+            settings: topic.settings(),
+            settings_version: topic.settings_version,
+            queue: Some(queue.clone().for_shard()),
+        })
+    };
+    catalog.active_topics().filter(|topic| topic.settings_version > 1).filter_map(update).collect()
 }
 
 impl Backups {
@@ -194,6 +214,8 @@ impl Backups {
         parts: u64,
         era: Option<NewEra>,
     ) -> Result<(), Error> {
+        let queue_updates = self.node.catalog.read(|catalog| queue_updates(catalog, shard));
+        let era = era.map(|era| NewEra { queue_updates, ..era });
         let command = partition::Command::RaiseLevel { level: self.node.feature_level() };
         let raise = || self.node.call_partitions_default(shard, command.clone());
         // Clients are admitted already, so the raise is queued directly behind the last step.

@@ -159,7 +159,10 @@ fn finish(
         skip_ids(&mut catalog.counters, era);
         contents.topics.values_mut().for_each(|topic| begin_era(topic, era, ends));
         let event_offset_min = event_offset_min(&current, &backup, era);
-        Lineage { origin_id: backup.origin_id().to_owned(), era, reused_below, event_offset_min }
+        let needs_sparing = backup.feature_level.needs_sparing()
+            && current.feature_level >= FeatureLevel::SPARING_RAISES;
+        let origin_id = backup.origin_id().to_owned();
+        Lineage { origin_id, era, reused_below, event_offset_min, needs_sparing }
     });
     for mut row in contents.schemas.into_values() {
         if let (Row::Ids(ids), Some(lineage)) = (&mut row, &lineage) {

@@ -2,10 +2,12 @@
 
 use kontiki_storage::id::{PartitionId, TopicId};
 
-use super::Fixture;
+use super::{Fixture, QUEUE, Shard};
 use crate::catalog::FeatureLevel;
+use crate::era::Era;
 use crate::partition::{self, Command};
 use crate::queue::{Action, Overflow, QueueSettings};
+use crate::restore::NewEra;
 use crate::settings::Settings;
 use crate::shard;
 
@@ -76,6 +78,31 @@ fn only_a_plain_raise_to_a_released_level_applies_a_lowered_length() {
         assert_eq!(left_after(&mut fixture, 0), 10);
         raise(&mut fixture, command.clone());
         assert_eq!(left_after(&mut fixture, 0), left, "{command:?}");
+    }
+}
+
+#[test]
+fn a_restore_applies_pending_limits_and_spares_in_one_step() {
+    let lowered = QueueSettings { length_max: 3, ..drop_head() };
+    let update = |partition| Command::UpdateSettings {
+        partition,
+        settings: Settings::default(),
+        settings_version: 2,
+        queue: Some(lowered.clone()),
+    };
+    for reload in [false, true] {
+        let (mut fixture, mut new) = (old_queue(&drop_head(), 10), Shard::new(1));
+        new.stamp = fixture.shard.stamp;
+        // The backup lacks the first partition.
+        let queue_updates = vec![update(PartitionId(99)), update(QUEUE)];
+        let era = NewEra { era: Era(1), queue_updates, ..NewEra::default() };
+        fixture.shard = fixture.shard.restored_in_era(new, reload, Some(era));
+        assert_eq!(fixture.shard.machine.feature_level(), Some(FeatureLevel::SPARING_RAISES));
+        // The sends of a client, and then the reconciler's update.
+        send(&mut fixture, 5);
+        fixture.alter(lowered.clone());
+        assert_eq!(left_after(&mut fixture, 0), 13);
+        assert_eq!(drain(&mut fixture), [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 12, 13, 14]);
     }
 }
 
