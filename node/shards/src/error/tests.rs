@@ -138,7 +138,7 @@ fn every_rejection_keeps_its_code_and_message_and_has_a_kind() {
         assert_eq!((error.leader, error.retry_after_ms), (None, 0));
         assert!(codes.insert(rejection.code()), "{rejection:?} is in the tables twice");
     }
-    assert_eq!(codes.len(), 47, "a rejection is missing from the tables");
+    assert_eq!(codes.len(), 48, "a rejection is missing from the tables");
 }
 
 #[test]
