@@ -11,14 +11,15 @@ use crate::damaged_batches::{expect_error, run, run_with, skip_command, wait_for
 use crate::recovery::{recover, report, take_data};
 
 const BATCHES: usize = 15;
-/// A block of the log ends with the entry that fills its 32 KiB.
-const FIRST_LOG_BLOCK_BYTES_MAX: u64 = 46 << 10;
 
 /// Starts nodes with one data shard, which store all batches of these tests in rows.
 async fn launch(name: &str, nodes: u32) -> Cluster {
     // Without a frequent scrub, a restarted node may never read its damaged rows.
     let raft = "[raft]\ninline_bytes_max = 65536\nscrub_interval_ms = 3000\n";
-    let config = Some(format!("{raft}[cluster]\nshards = 1\n"));
+    // In a slow run, a purge or an erasure would change which rows share a block with the damaged
+    // ones. The loss of a vote or of a catalog row prevents a salvage.
+    let stable = "log_keep_ms = 3600000\nerasure_deadline_ms = 0\n";
+    let config = Some(format!("{raft}{stable}[cluster]\nshards = 1\n"));
     Cluster::launch(name, nodes, LaunchConfig { config, ..LaunchConfig::default() }).await
 }
 
@@ -63,22 +64,20 @@ fn find_text(data: &Path, path: &Path, text: &str) -> Option<u64> {
     files::offsets_of(&bytes, text.as_bytes()).first().map(|at| *at as u64)
 }
 
-/// Damages the copies of `text` in the state and in the log, and removes their files' parity.
+/// Damages each SST file that has `text`, and removes its parity.
 fn damage(data: &Path, text: &str) {
-    let tables = files::list_recursive(data).into_iter();
-    let tables = tables.filter(|path| path.extension() == Some("sst".as_ref()));
-    let mut copies =
-        Vec::from_iter(tables.filter_map(|it| Some((find_text(data, &it, text)?, it))));
-    copies.sort();
-    let in_state = copies.pop().unwrap_or_else(|| panic!("no SST file has {text}"));
-    // In a slow run, the log's earlier entries are purged already. The entry can then share the
-    // first block with the votes, whose loss prevents a salvage.
-    copies.retain(|(at, _)| *at >= FIRST_LOG_BLOCK_BYTES_MAX);
-    for (at, path) in copies.into_iter().chain([in_state]) {
-        files::flip_bit(&path, at).unwrap();
-        // An earlier call may have removed it.
-        let _ = std::fs::remove_file(path.with_extension("parity"));
+    let mut count = 0;
+    for path in files::list_recursive(data) {
+        if path.extension() == Some("sst".as_ref())
+            && let Some(at) = find_text(data, &path, text)
+        {
+            files::flip_bit(&path, at).unwrap();
+            // An earlier call may have removed it.
+            let _ = std::fs::remove_file(path.with_extension("parity"));
+            count += 1;
+        }
     }
+    assert!(count > 0, "no SST file has {text}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -90,7 +89,7 @@ async fn two_replicas_with_different_damaged_rows_heal_from_the_third() {
     for id in [2, 3] {
         stop_flushed(&mut cluster, id).await;
     }
-    // These entries share no block with the end of the log.
+    // These entries share no block with a vote, or with the end of the log.
     for (id, text) in [(2, "<log:4>"), (3, "<log:7>")] {
         damage(&cluster.node(id).spec.data, text);
         cluster.node(id).start();
