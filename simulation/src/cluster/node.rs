@@ -15,6 +15,7 @@ use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 use kontiki_storage::memory::{Device, Disk, MemoryEngine, ReadLatency};
 use kontiki_storage::payload::PayloadLocation;
 use tokio::runtime::Handle;
+use tonic::service::Routes;
 use tonic::transport::Server;
 
 use super::clock::NodeClock;
@@ -23,6 +24,7 @@ use super::net::{Connector, TracedStream, listen};
 use super::{Addresses, Cluster, Network, Upgrade, lock};
 use crate::check::{Probe, ReplicaEvent};
 use crate::entropy::derive_seed;
+use crate::faults::Scenario;
 use crate::profile::SeedParams;
 use crate::trace::{Event, Trace};
 
@@ -222,6 +224,14 @@ impl Node {
         std::future::pending().await
     }
 
+    fn peer_routes(&self, broker: &Broker) -> Routes {
+        // A relay would give the leader its quorum back, so that it never has to allow an election.
+        if self.params.scenario == Some(Scenario::MinorityLeader) {
+            return Routes::new(broker.raft_service()).add_service(broker.peer_service());
+        }
+        kontiki_grpc::peer_routes(broker)
+    }
+
     async fn run(self: &Arc<Self>) -> Result<(), String> {
         let start_count = self.starts.fetch_add(1, Ordering::Relaxed);
         let payloads = self.open_files().map_err(|error| error.to_string())?;
@@ -229,7 +239,7 @@ impl Node {
             .await
             .map_err(|e| e.to_string())?;
         tokio::spawn(committer.run());
-        let peers = kontiki_grpc::peer_routes(&broker);
+        let peers = self.peer_routes(&broker);
         let grpc = kontiki_grpc::Options {
             keepalive_interval_ms: 2_000,
             keepalive_timeout_ms: 1_000,
