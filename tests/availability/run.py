@@ -111,7 +111,10 @@ def run_rows(options: argparse.Namespace, folder: Path) -> list[str]:
     children: list[subprocess.Popen[str]] = []
     pool = ThreadPoolExecutor(options.jobs)
     try:
-        return list(pool.map(outcome, rows))
+        # Several clusters of five nodes would overload a small machine, and miss their limits.
+        alone = [it for it in rows if it.startswith("five-")]
+        shared = list(pool.map(outcome, [it for it in rows if it not in alone]))
+        return shared + [outcome(it) for it in alone]
     finally:
         pool.shutdown(wait=False, cancel_futures=True)
         for child in children:
