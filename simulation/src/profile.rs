@@ -270,6 +270,8 @@ pub struct SeedParams {
     pub kinds: Vec<&'static str>,
     /// The only fault in a run of the `liveness` profile.
     pub scenario: Option<Scenario>,
+    /// Whether nodes pass on the calls of peers whose own link is cut.
+    pub has_relays: bool,
     /// The scenario file that describes the cluster and its faults.
     pub file: Option<ScenarioFile>,
     /// The first feature level, and how the nodes are upgraded.
@@ -430,6 +432,7 @@ impl SeedParams {
             clients,
             kinds,
             scenario: None,
+            has_relays: true,
             file: None,
             upgrade: UpgradePlan::from_level(FeatureLevel::NEWEST),
             is_scripted: false,

@@ -24,7 +24,6 @@ use super::net::{Connector, TracedStream, listen};
 use super::{Addresses, Cluster, Network, Upgrade, lock};
 use crate::check::{Probe, ReplicaEvent};
 use crate::entropy::derive_seed;
-use crate::faults::Scenario;
 use crate::profile::SeedParams;
 use crate::trace::{Event, Trace};
 
@@ -225,8 +224,7 @@ impl Node {
     }
 
     fn peer_routes(&self, broker: &Broker) -> Routes {
-        // A relay would give the leader its quorum back, so that it never has to allow an election.
-        if self.params.scenario == Some(Scenario::MinorityLeader) {
+        if !self.params.has_relays {
             return Routes::new(broker.raft_service()).add_service(broker.peer_service());
         }
         kontiki_grpc::peer_routes(broker)

@@ -115,7 +115,8 @@ pub(super) const SCRIPTS: &[Script] = &[
     Script {
         name: "script-minority-leader",
         mutants: &["no-quorum-probe"],
-        configure: |it| scenario(it, Scenario::MinorityLeader),
+        // A relay would give the leader its quorum back, so that it never has to allow an election.
+        configure: |it| SeedParams { has_relays: false, ..scenario(it, Scenario::MinorityLeader) },
     },
     Script {
         name: "script-slow-rebuild",
