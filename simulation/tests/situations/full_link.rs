@@ -4,6 +4,7 @@
 mod readers;
 mod shards;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -137,6 +138,29 @@ fn a_consumer_that_waits_for_its_link_keeps_its_priority() {
     drain.fill(BACKLOG, 60, MESSAGE_BYTES);
     drain.it.wait_ms(3_000);
     assert_eq!([high, low].map(|it| it.counts().numbers.len()), [60, 0]);
+}
+
+/// The link needs longer for these polls than they wait for their turns.
+#[test]
+fn a_poll_without_a_turn_fails_instead_of_reporting_an_empty_queue() {
+    const POLLS: usize = 80;
+    let mut drain = Drain::new(1);
+    drain.add_queue(BACKLOG, &[]);
+    drain.fill(BACKLOG, 2 * POLLS, MESSAGE_BYTES);
+    drain.it.wait_healthy();
+    drain.it.cluster.set_bandwidth(MBIT);
+    drain.it.run(async {
+        let queues = QueueClient::new(connections::grpc(READER).await.unwrap());
+        let poll = async |_| {
+            let (queue, max_messages) = (BACKLOG.to_owned(), 1);
+            let request = v1::ReceiveRequest { queue, max_messages, ..Default::default() };
+            let response = queues.clone().receive(request).await;
+            let code = |status| kontiki_proto::details::error(&status).map(|it| it.code);
+            response.map(|it| it.into_inner().messages.len()).map_err(code)
+        };
+        let outcomes = BTreeSet::from_iter(join_all((0..POLLS).map(poll)).await);
+        assert_eq!(outcomes, [Ok(1), Err(Some(kontiki_proto::codes::LINK_FULL))].into());
+    });
 }
 
 /// A cluster with a backlog. Its links are fast until the drain begins.
