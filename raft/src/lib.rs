@@ -46,6 +46,7 @@ mod stall;
 pub mod stored;
 mod supervisor;
 mod syncs;
+mod task_group;
 #[cfg(test)]
 mod tests;
 mod types;
@@ -71,3 +72,4 @@ pub use self::replica::ApplyLock;
 pub use self::shard::{
     Applied, CommitTime, Expiry, OVERLOAD_BYTES_MIN, Pending, Role, Sequence, Shard, Status, Timing,
 };
+pub use self::task_group::TaskGroup;

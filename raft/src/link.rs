@@ -29,7 +29,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::stream::{self, Stream};
 use kontiki_proto::node::raft_client::RaftClient;
-use kontiki_proto::node::{Frame, FrameKind, Frames, Hello};
+use kontiki_proto::node::{Frame, FrameKind, Frames};
 use kontiki_storage::id::NodeId;
 use tokio::sync::mpsc;
 
@@ -73,24 +73,12 @@ fn frame_bytes(frame: &Frame) -> usize {
     64 + frame.body.len() + frame.payloads.iter().map(Bytes::len).sum::<usize>()
 }
 
-/// Returns the outgoing stream of a link, which batches queued frames.
-fn outgoing(
-    hello: Option<Hello>,
-    frames: mpsc::Receiver<Frame>,
-) -> impl Stream<Item = Frames> + Send + 'static {
-    stream::unfold((hello, frames), |(hello, mut frames)| async move {
-        if hello.is_some() {
-            return Some((Frames { hello, frames: Vec::new() }, (None, frames)));
-        }
-        let first = frames.recv().await?;
-        let mut bytes = frame_bytes(&first);
-        let mut batch = vec![first];
-        while bytes < BATCH_BYTES_MAX && batch.len() < BATCH_FRAMES_MAX {
-            let Ok(frame) = frames.try_recv() else { break };
-            bytes += frame_bytes(&frame);
-            batch.push(frame);
-        }
-        Some((Frames { hello: None, frames: batch }, (None, frames)))
+/// Returns the requests of a control connection, which batch the queued frames.
+fn outgoing(frames: mpsc::Receiver<Frame>) -> impl Stream<Item = Frames> + Send + 'static {
+    stream::unfold(frames, |mut queued| async move {
+        let mut frames = Vec::new();
+        queued.recv_many(&mut frames, BATCH_FRAMES_MAX).await;
+        (!frames.is_empty()).then_some((Frames { hello: None, frames }, queued))
     })
 }
 

@@ -402,9 +402,9 @@ impl RaftNode {
         }));
         reversion::restore_halt(&opened, halted).await;
         let replicated = inner.metrics.replicate_seconds.clone();
-        supervisor.spawn(submitter.run(opened.clone(), inner.free_bytes(), replicated));
+        supervisor.spawn_grouped(submitter.run(opened.clone(), inner.free_bytes(), replicated));
         let observers = (supervisor.clone(), inner.probe.clone(), inner.metrics.clone());
-        supervisor.spawn(observe(opened.clone(), observers));
+        supervisor.spawn_grouped(observe(opened.clone(), observers));
         supervisor.spawn(StallGuard::new(opened.clone(), inner.syncs.clone(), options).run());
         self.shards_mut().insert(shard, opened.clone());
         Ok(opened)

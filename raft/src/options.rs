@@ -30,10 +30,11 @@ pub struct Options {
     pub heartbeat_gather_ms: u64,
     /// Maximum time that a leader delays a commit index update to send it with the next entries. 0:
     /// no delay. The catalog shard never delays it, because every node waits for catalog changes.
+    /// Capped at 20 with `kafka.fetch_from_followers`.
     pub commit_gather_ms: u64,
     /// Maximum time that a leader collects entries for a follower that its quorum does not need,
-    /// which saves that follower most of its syncs. A write takes this much longer if a faster
-    /// follower suddenly stalls. At most 100. 0: all followers get every entry at once.
+    /// which saves that follower most of its syncs. It gets them at once if a faster follower is
+    /// late. At most 100, and capped at 4 with `kafka.fetch_from_followers`. 0: no delay.
     pub replication_gather_ms: u64,
     /// Minimum election timeout. A follower starts an election after hearing nothing from the
     /// leader for `election_timeout_ms_max` (the leader lease) plus at least this time. It also
@@ -72,7 +73,7 @@ pub struct Options {
     /// Time without progress after which a follower is considered unreachable. Waiting for a busy
     /// link does not count.
     pub append_timeout_ms: u64,
-    /// Maximum number of Raft control messages, or of responses, queued for one peer.
+    /// Maximum number of Raft control messages queued for one peer.
     pub link_frames_max: usize,
     /// Maximum size of a message between nodes.
     pub link_message_bytes_max: usize,
@@ -131,8 +132,8 @@ impl Default for Options {
             round_trip_ms_max: 0,
             heartbeat_ms: 160,
             heartbeat_gather_ms: 40,
-            commit_gather_ms: 20,
-            replication_gather_ms: 4,
+            commit_gather_ms: 150,
+            replication_gather_ms: 40,
             election_timeout_ms_min: 300,
             election_timeout_ms_max: 340,
             leader_patience_ms: 2_000,

@@ -1,4 +1,4 @@
-//! Terminates the process when a Raft task panics.
+//! Starts the Raft tasks, and terminates the process when one panics.
 //!
 //! openraft does not monitor its tasks, so after a panic a replica would silently stop making
 //! progress. To detect this, openraft spawns every task through [`Runtime`], which reports panics
@@ -15,11 +15,25 @@ use futures_util::FutureExt as _;
 use kontiki_storage::id::ShardId;
 use openraft::impls::TokioRuntime;
 use openraft::{AsyncRuntime, OptionalSend};
+use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 use crate::error::FatalError;
 use crate::host::FatalHook;
 use crate::shard::Admission;
+use crate::task_group::TaskGroup;
+
+/// The tasks of openraft that share their replica's [`TaskGroup`], by a part of the type name of
+/// their future, because openraft identifies them in no other way. Any other task runs alone:
+/// those of the state machine and of snapshots wait for the disk.
+const GROUPED_TASKS: [&str; 6] = [
+    "::RaftCore<",
+    "::ReplicationCore<",
+    "::HeartbeatWorker<",
+    "::DeadlineNotifier<",
+    "::StepDownWatcher<",
+    "::io_completion_forwarder<",
+];
 
 tokio::task_local! {
     static CURRENT: Supervisor;
@@ -31,15 +45,16 @@ pub(crate) struct Supervisor {
     shard: Option<ShardId>,
     fatal: FatalHook,
     admission: Arc<Admission>,
+    group: TaskGroup,
 }
 
 impl Supervisor {
     pub(crate) fn new(fatal: FatalHook, admission: Arc<Admission>) -> Self {
-        Self { shard: None, fatal, admission }
+        Self { shard: None, fatal, admission, group: TaskGroup::default() }
     }
 
     pub(crate) fn for_shard(&self, shard: ShardId) -> Self {
-        Self { shard: Some(shard), ..self.clone() }
+        Self { shard: Some(shard), group: TaskGroup::default(), ..self.clone() }
     }
 
     /// Runs `future` so that a panic in any task that openraft spawns from it is reported to this
@@ -53,14 +68,34 @@ impl Supervisor {
         F: Future + Send + 'static,
         F::Output: Send + 'static,
     {
+        tokio::spawn(self.supervise(task).map(|it| it.unwrap_or_else(|it| resume_unwind(it))))
+    }
+
+    /// Like [`Self::spawn`], for a task that never blocks its thread. The handle cannot abort it.
+    pub(crate) fn spawn_grouped<F>(&self, task: F) -> JoinHandle<F::Output>
+    where
+        F: Future + Send + 'static,
+        F::Output: Send + 'static,
+    {
+        let (sender, result) = oneshot::channel();
+        self.group.spawn(self.supervise(task).map(|it| drop(sender.send(it))));
+        // This task only provides the handle. The sender is dropped if the runtime stops.
+        tokio::spawn(async move {
+            let Ok(result) = result.await else { return std::future::pending().await };
+            result.unwrap_or_else(|panic| resume_unwind(panic))
+        })
+    }
+
+    fn supervise<F: Future>(
+        &self,
+        task: F,
+    ) -> impl Future<Output = std::thread::Result<F::Output>> + use<F> {
         let supervisor = self.clone();
-        let task = AssertUnwindSafe(task).catch_unwind().map(move |result| {
-            result.unwrap_or_else(|panic| {
-                supervisor.report(panic.as_ref());
-                resume_unwind(panic)
-            })
-        });
-        tokio::spawn(self.scope(task))
+        self.scope(
+            AssertUnwindSafe(task)
+                .catch_unwind()
+                .map(move |result| result.inspect_err(|panic| supervisor.report(panic.as_ref()))),
+        )
     }
 
     /// Reports a fatal error, which terminates the process.
@@ -113,7 +148,9 @@ impl AsyncRuntime for Runtime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
+        let is_grouped = GROUPED_TASKS.iter().any(|it| std::any::type_name::<T>().contains(it));
         match CURRENT.try_with(Supervisor::clone) {
+            Ok(supervisor) if is_grouped => supervisor.spawn_grouped(future),
             Ok(supervisor) => supervisor.spawn(future),
             Err(_) => tokio::spawn(future),
         }

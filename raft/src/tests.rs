@@ -1,6 +1,7 @@
 //! Test fixtures: nodes with in-memory storage and real connections.
 
 pub(crate) mod cluster;
+mod costs;
 mod overload;
 pub(crate) mod pipes;
 

@@ -173,6 +173,16 @@ impl Config {
         self.check_free_bytes()
     }
 
+    /// Returns the Raft settings. Followers that serve consumers must get and apply entries soon.
+    pub(crate) fn raft_options(&self) -> kontiki_raft::Options {
+        let mut raft = self.raft.clone();
+        if self.kafka.fetch_from_followers {
+            raft.replication_gather_ms = raft.replication_gather_ms.min(4);
+            raft.commit_gather_ms = raft.commit_gather_ms.min(20);
+        }
+        raft
+    }
+
     fn check_protocols(&self) -> Result<(), InvalidSetting> {
         let invalid = |section: &str, field: &str, error: &dyn std::error::Error| InvalidSetting {
             key: format!("{section}.{field}"),

@@ -408,6 +408,8 @@ impl RaftNetworkV2<Types> for Network {
         if !mutant::is(Mutant::TransferWithinLease) {
             progress.revoke_lease(term);
         }
+        // The successor cannot start its election before it has the whole log.
+        progress.record_all_needed();
         let is_successor = *request.to_node_id() == self.target.0;
         if is_successor {
             let duration = self.factory.links.lease() * SUCCESSOR_WAIT_LEASES;

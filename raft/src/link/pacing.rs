@@ -3,8 +3,8 @@
 //! A small entry costs a follower a request, a sync and an apply, whatever its size. Two rules
 //! share these among several entries:
 //!
-//! - A follower whose response came after a quorum's, but within `raft.replication_gather_ms`, is a
-//!   *spare*. It gets at most one request in that time, until the quorum needs its responses again.
+//! - A fast follower whose response came after a quorum's is a *spare*. It gets at most one request
+//!   in `raft.replication_gather_ms`, unless the other followers are late with an entry.
 //! - A follower applies entries when it learns that they are committed, so the commit index is
 //!   withheld from requests until it covers enough of them.
 
@@ -19,6 +19,9 @@ use crate::types::LogId;
 const UNANNOUNCED_ENTRIES_MAX: usize = 16;
 const UNANNOUNCED_BYTES_MAX: usize = 32 << 10;
 
+/// A slower response has probably waited for a slow disk or link.
+const FAST_RESPONSE: Duration = Duration::from_millis(4);
+
 /// A follower counts as slow after this many slow responses in a row. Fewer may be a busy CPU.
 const SLOW_RESPONSES_MIN: u32 = 32;
 
@@ -28,6 +31,12 @@ pub(super) struct Pacing {
     commit_linger: Duration,
     is_spare: bool,
     slow_responses: u32,
+    /// The smoothed time that the follower takes to respond.
+    latency: Duration,
+    /// The last entry that was sent, or that a quorum is known to have without this follower.
+    covered: u64,
+    /// A later entry, and the time from which the other followers are late with it.
+    awaited: Option<(u64, Instant)>,
     /// Whether the last request left entries unsent. A follower that catches up is not delayed.
     has_backlog: bool,
     sent_at: Instant,
@@ -40,6 +49,8 @@ pub(super) struct Pacing {
 /// The facts about a request that determine its pacing.
 #[derive(Clone, Copy)]
 pub(super) struct Sent {
+    /// The index of its last entry, or of the entry that it follows.
+    pub(super) last: u64,
     pub(super) entries: usize,
     pub(super) bytes: usize,
     /// Whether its last entry is not committed yet. The commit index will then change again, and
@@ -55,6 +66,9 @@ impl Pacing {
             commit_linger,
             is_spare: false,
             slow_responses: 0,
+            latency: Duration::ZERO,
+            covered: 0,
+            awaited: None,
             has_backlog: false,
             sent_at: now,
             announced: None,
@@ -64,9 +78,27 @@ impl Pacing {
         }
     }
 
-    /// Returns the time before which no entries are sent, if there is one.
-    pub(super) fn entries_due(&self) -> Option<Instant> {
-        (self.is_spare && !self.has_backlog).then(|| self.sent_at + self.replication_linger)
+    /// Returns the time before which no entries are sent, if there is one. Call it again then, and
+    /// after each append. `last` is the log's last index, and `is_covered` returns whether a quorum
+    /// has an index without this follower.
+    pub(super) fn paused_until(
+        &mut self,
+        now: Instant,
+        last: u64,
+        is_covered: impl FnOnce(u64) -> bool,
+    ) -> Option<Instant> {
+        let due = self.sent_at + self.replication_linger;
+        if !self.is_spare || self.has_backlog || due <= now {
+            return None;
+        }
+        if let Some((index, _)) = self.awaited.take_if(|(index, _)| is_covered(*index)) {
+            self.covered = index;
+        }
+        if last > self.covered {
+            // On a busy CPU, all responses take longer, and more requests would make that worse.
+            self.awaited.get_or_insert((last, now + FAST_RESPONSE.max(self.latency * 2)));
+        }
+        Some(self.awaited.map_or(due, |(_, late_at)| late_at.min(due))).filter(|due| now < *due)
     }
 
     /// Returns the time from which the commit index is sent even without entries.
@@ -77,7 +109,8 @@ impl Pacing {
     /// Records a response, and returns whether the follower is fast enough to be a spare. Slow
     /// syncs are shared anyway, and either follower's next one may end first.
     pub(super) fn on_response(&mut self, latency: Duration) -> bool {
-        let is_slow = latency >= self.replication_linger;
+        self.latency = (self.latency * 7 + latency) / 8;
+        let is_slow = latency >= FAST_RESPONSE;
         self.slow_responses = if is_slow { self.slow_responses.saturating_add(1) } else { 0 };
         self.slow_responses < SLOW_RESPONSES_MIN
     }
@@ -89,6 +122,7 @@ impl Pacing {
     /// Records a request, and returns whether the current commit index is due.
     pub(super) fn on_sent(&mut self, sent: Sent, now: Instant) -> bool {
         (self.sent_at, self.has_backlog) = (now, sent.has_backlog);
+        (self.covered, self.awaited) = (sent.last, None);
         self.unannounced_entries += sent.entries;
         self.unannounced_bytes += sent.bytes;
         let withholds = sent.is_uncommitted

@@ -1,50 +1,33 @@
-//! The receiving side of Raft connections between nodes: decodes frames and dispatches them to the
-//! shards.
+//! The gRPC service that other nodes call: accepts their links, snapshots and range copies.
 
-use std::collections::BTreeMap;
-use std::pin::Pin;
-use std::sync::{Arc, Weak};
-use std::task::Poll;
+mod responses;
+
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::FutureExt as _;
-use futures_util::future::BoxFuture;
-use futures_util::stream::{self, BoxStream, FuturesOrdered, FuturesUnordered, StreamExt};
+use futures_util::stream::{self, BoxStream, StreamExt};
 use kontiki_proto::node::raft_server::Raft as RaftRpc;
 use kontiki_proto::node::{
-    Frame, FrameKind, Frames, Hello, InspectReplicaRequest, InspectReplicaResponse, RangeRequest,
-    ReadPayloadRequest, ReadPayloadResponse, SnapshotDone, SnapshotPart,
+    Frames, Hello, InspectReplicaRequest, InspectReplicaResponse, RangeRequest, ReadPayloadRequest,
+    ReadPayloadResponse, SnapshotDone, SnapshotPart,
 };
-use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
+use kontiki_storage::id::{NodeId, ShardId};
 use tokio::sync::mpsc;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::fragments::Reassembly;
-use super::{VERSION, ranges, response_to};
+use self::responses::Responses;
+use super::{VERSION, ranges};
 use crate::codec;
-use crate::election::VOTE_TIMEOUT_FACTOR;
-use crate::mutant::{self, Mutant};
 use crate::node::RaftNode;
 use crate::reversion;
 use crate::shard::Shard;
 use crate::snapshot::ReceiveError;
 use crate::snapshot::Snapshot;
 use crate::syncs;
-use crate::types::{
-    AppendError, AppendRequest, AppendResult, SnapshotMeta, SpaceNeed, Vote, append_need,
-};
+use crate::types::{SnapshotMeta, SpaceNeed, Vote};
 
 /// The time that a peer may take to send its `Hello`.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Maximum number of queued AppendEntries requests per replication stream. A leader always has
-/// fewer than this in flight.
-const SESSION_APPENDS: usize = 1_024;
-
-/// Maximum number of requests in progress on one peer connection. At the limit, reading from it
-/// pauses.
-const CALLS_MAX: usize = 4_096;
 
 /// A snapshot that is being received is synced to disk after every this many chunks.
 const SNAPSHOT_PARTS_UNSYNCED: u32 = 32;
@@ -193,19 +176,9 @@ impl RaftRpc for RaftService {
             accepts_fragments: true,
             is_relayed: false,
         };
-        let (responses, frames) = mpsc::channel(self.node.0.options.link_frames_max);
-        let reader = LinkReader {
-            service: self.clone(),
-            peer: from,
-            responses,
-            sessions: BTreeMap::new(),
-            calls: FuturesUnordered::new(),
-            fragments: Reassembly::new(self.node.0.options.link_message_bytes_max),
-            connection: Arc::default(),
-        };
-        tokio::spawn(reader.run(incoming));
-        let outgoing = super::outgoing(Some(own_hello), frames);
-        Ok(Response::new(outgoing.map(Ok).boxed()))
+        let first = Frames { hello: Some(own_hello), frames: Vec::new() };
+        let responses = Responses::new(self.clone(), from, incoming);
+        Ok(Response::new(stream::iter([first]).chain(responses).map(Ok).boxed()))
     }
 
     async fn snapshot(
@@ -284,156 +257,6 @@ impl RaftRpc for RaftService {
     }
 }
 
-type Call = Pin<Box<dyn Future<Output = Frame> + Send>>;
-
-/// Reads and dispatches the frames of one incoming Raft connection.
-struct LinkReader {
-    service: RaftService,
-    peer: NodeId,
-    responses: mpsc::Sender<Frame>,
-    sessions: BTreeMap<u64, mpsc::Sender<AppendRequest>>,
-    calls: FuturesUnordered<Call>,
-    fragments: Reassembly,
-    /// Followers hold weak references, to see whether their leader is still connected.
-    connection: Arc<()>,
-}
-
-impl LinkReader {
-    async fn run(mut self, mut incoming: Streaming<Frames>) {
-        loop {
-            tokio::select! {
-                biased;
-                Some(frame) = self.calls.next(), if !self.calls.is_empty() => {
-                    if self.responses.send(frame).await.is_err() {
-                        return;
-                    }
-                }
-                message = incoming.message(), if self.calls.len() < CALLS_MAX => {
-                    let Ok(Some(frames)) = message else { return };
-                    for frame in frames.frames {
-                        self.dispatch(frame);
-                    }
-                }
-                () = self.responses.closed() => return,
-            }
-        }
-    }
-
-    fn dispatch(&mut self, mut frame: Frame) {
-        if ReplicaId(frame.from).node() != self.peer {
-            tracing::warn!(peer = %self.peer, "dropping frame with a mismatched sender");
-            return;
-        }
-        let kind = FrameKind::try_from(frame.kind).unwrap_or(FrameKind::Unspecified);
-        if let Err(reason) = self.fragments.accept(&mut frame) {
-            return self.reject(&frame, reason.to_owned());
-        }
-        if kind == FrameKind::Fragment {
-            return;
-        }
-        if kind == FrameKind::Close {
-            self.sessions.remove(&frame.session);
-            return;
-        }
-        if kind == FrameKind::Clock {
-            let clock = Some(self.service.node.0.clocks.reading());
-            let response = response_to(&frame, FrameKind::ClockReply, Bytes::new());
-            return self.call(std::future::ready(Frame { clock, ..response }));
-        }
-        let shard = match self.service.shard_of(frame.shard, frame.to) {
-            Ok(shard) => shard,
-            Err(reason) => return self.reject(&frame, reason),
-        };
-        if shard.0.progress.is_rejecting() {
-            return self.reject_stalled(&shard, kind, &frame);
-        }
-        match kind {
-            FrameKind::Append if frame.sequence > 0 => self.append(shard, frame),
-            FrameKind::Append => {
-                let node = self.service.node.clone();
-                let connection = Arc::downgrade(&self.connection);
-                self.call_shard(frame, |frame| heartbeat(node, shard, frame, connection));
-            }
-            FrameKind::Vote => self.call_shard(frame, |frame| vote(shard, frame, false)),
-            FrameKind::PreVote => self.call_shard(frame, |frame| vote(shard, frame, true)),
-            FrameKind::TransferLeader => self.call_shard(frame, |frame| transfer(shard, frame)),
-            FrameKind::Close
-            | FrameKind::Unspecified
-            | FrameKind::AppendReply
-            | FrameKind::VoteReply
-            | FrameKind::PreVoteReply
-            | FrameKind::TransferLeaderReply
-            | FrameKind::Clock
-            | FrameKind::ClockReply
-            | FrameKind::Fragment
-            | FrameKind::Error => self.reject(&frame, "frame is not a request".to_owned()),
-        }
-    }
-
-    fn call(&mut self, call: impl Future<Output = Frame> + Send + 'static) {
-        self.calls.push(Box::pin(call));
-    }
-
-    /// Starts handling a request, with a timeout. Without it, requests that wait for a stalled disk
-    /// could pile up to [`CALLS_MAX`] and block the connection.
-    fn call_shard<F>(&mut self, frame: Frame, call: impl FnOnce(Frame) -> F)
-    where
-        F: Future<Output = Frame> + Send + 'static,
-    {
-        let factor = if frame.kind == FrameKind::Vote as i32 { VOTE_TIMEOUT_FACTOR } else { 1 };
-        let limit = Duration::from_millis(self.service.node.0.options.append_timeout_ms) * factor;
-        let timed_out = response_to(&frame, FrameKind::Error, Bytes::from_static(b"timed out"));
-        self.call(
-            tokio::time::timeout(limit, call(frame)).map(|response| response.unwrap_or(timed_out)),
-        );
-    }
-
-    /// Rejects a Raft request because this node's disk is stalled (see [`crate::stall`]). A
-    /// rejected heartbeat still tells this node who the leader is.
-    fn reject_stalled(&mut self, shard: &Shard, kind: FrameKind, frame: &Frame) {
-        if kind == FrameKind::Append
-            && frame.sequence == 0
-            && let Ok(heartbeat) = codec::decode_append(frame.body.clone(), Vec::new())
-        {
-            shard.0.progress.record_heartbeat(ReplicaId(frame.from), heartbeat.vote.leader_id.term);
-        }
-        self.reject(frame, syncs::STALLED_ERROR.to_owned());
-    }
-
-    fn reject(&mut self, frame: &Frame, reason: String) {
-        self.sessions.remove(&frame.session);
-        let rejection = error_response(frame, &reason);
-        self.call(std::future::ready(rejection));
-    }
-
-    /// Queues an AppendEntries request behind the earlier ones of its replication stream.
-    fn append(&mut self, shard: Shard, mut frame: Frame) {
-        let payloads = std::mem::take(&mut frame.payloads);
-        let request = match codec::decode_append(frame.body.clone(), payloads) {
-            Ok(request) => request,
-            Err(reason) => return self.reject(&frame, reason.to_string()),
-        };
-        // An incomplete replica reports that instead, because it needs a copy in any case.
-        let need = append_need(&request, shard.0.log.bounds().1);
-        if !shard.is_incomplete()
-            && let Err(reason) = check_disk(&self.service.node, need)
-        {
-            return self.reject(&frame, reason);
-        }
-        frame.body = Bytes::new();
-        let responses = self.responses.clone();
-        let session = frame.session;
-        let sender = self.sessions.entry(session).or_insert_with(|| {
-            let (sender, requests) = mpsc::channel(SESSION_APPENDS);
-            tokio::spawn(serve_session(shard, frame.clone(), requests, responses));
-            sender
-        });
-        if sender.try_send(request).is_err() {
-            self.reject(&frame, "append session has ended".to_owned());
-        }
-    }
-}
-
 /// Fails if the disk has too little free space for entries or copied rows.
 pub(super) fn check_disk(node: &RaftNode, need: SpaceNeed) -> Result<(), String> {
     let node = &node.0;
@@ -446,127 +269,4 @@ pub(super) fn check_disk(node: &RaftNode, need: SpaceNeed) -> Result<(), String>
         return Ok(());
     }
     Err(format!("only {free} {FULL_ERROR} {}; {limit} must stay free", node.node))
-}
-
-/// Serves the AppendEntries requests of one replication stream and responds in order.
-async fn serve_session(
-    shard: Shard,
-    mut first: Frame,
-    mut requests: mpsc::Receiver<AppendRequest>,
-    responses: mpsc::Sender<Frame>,
-) {
-    let mut in_flight: FuturesOrdered<BoxFuture<'static, AppendOutcome>> = FuturesOrdered::new();
-    let mut open = true;
-    while open || !in_flight.is_empty() {
-        tokio::select! {
-            biased;
-            Some(result) = in_flight.next() => {
-                let succeeded = matches!(result, Ok(Ok(_)));
-                let frame = append_response(&first, &result);
-                first.sequence += 1;
-                if responses.send(frame).await.is_err() || !succeeded {
-                    return;
-                }
-            }
-            request = requests.recv(), if open && in_flight.len() < SESSION_APPENDS => {
-                let Some(request) = request else {
-                    open = false;
-                    continue;
-                };
-                let mut appended = append(shard.clone(), request, false).boxed();
-                // Poll the future once now, so that requests reach openraft in the order in which
-                // they arrived.
-                in_flight.push_back(match futures_util::poll!(appended.as_mut()) {
-                    Poll::Ready(result) => std::future::ready(result).boxed(),
-                    Poll::Pending => appended,
-                });
-            }
-        }
-    }
-}
-
-type AppendOutcome = Result<AppendResult, String>;
-
-/// Passes an AppendEntries request to openraft. Its streaming API is not used, because that would
-/// add another task.
-async fn append(shard: Shard, mut request: AppendRequest, is_heartbeat: bool) -> AppendOutcome {
-    // A range copy can be installed only beyond the replica's log and commit index, so neither may
-    // advance. Heartbeats still tell the replica who leads.
-    let permit = shard.0.progress.appends.try_read().ok().filter(|_| !shard.is_incomplete());
-    if permit.is_none() {
-        if !is_heartbeat {
-            return Err(ranges::INCOMPLETE_ERROR.to_owned());
-        }
-        request.leader_commit = None;
-    }
-    shard.append(request).await.map_err(|error| error.to_string())
-}
-
-fn append_response(frame: &Frame, result: &AppendOutcome) -> Frame {
-    match result {
-        Ok(result) => {
-            response_to(frame, FrameKind::AppendReply, codec::encode_append_result(result))
-        }
-        Err(reason) => error_response(frame, reason),
-    }
-}
-
-fn error_response(frame: &Frame, reason: &str) -> Frame {
-    response_to(frame, FrameKind::Error, Bytes::copy_from_slice(reason.as_bytes()))
-}
-
-/// Handles a heartbeat: an AppendEntries request that is not part of a replication stream.
-async fn heartbeat(node: RaftNode, shard: Shard, mut frame: Frame, connection: Weak<()>) -> Frame {
-    let payloads = std::mem::take(&mut frame.payloads);
-    let request = match codec::decode_append(frame.body.clone(), payloads) {
-        Ok(request) => request,
-        Err(reason) => return error_response(&frame, &reason.to_string()),
-    };
-    let (leader, term) = (ReplicaId(frame.from), request.vote.leader_id.term);
-    shard.0.progress.election.record_contact(leader, term, connection);
-    let result = append(shard.clone(), request, true).await;
-    if node.is_disk_stalled() && matches!(result, Ok(Ok(_))) {
-        // openraft does not wait for earlier entries, but a quorum that cannot store them must not
-        // renew the lease. The wait cannot fail while `shard` holds the log.
-        let _ = shard.0.log.wait_flushed(shard.0.log.bounds().1).await;
-    }
-    if matches!(result, Ok(Err(AppendError::Conflict { .. })))
-        && !mutant::is(Mutant::TrustOlderDisk)
-    {
-        reversion::quarantine(shard, node.commits().clone());
-        return error_response(&frame, "replica has lost log entries that it had acknowledged");
-    }
-    let mut response = append_response(&frame, &result);
-    if shard.is_incomplete() {
-        // The heartbeat must succeed, because the leader may need it for its quorum.
-        response.payloads.push(Bytes::from_static(ranges::INCOMPLETE_ERROR.as_bytes()));
-    }
-    response
-}
-
-async fn vote(shard: Shard, frame: Frame, pre: bool) -> Frame {
-    let request = match codec::decode_vote_request(frame.body.clone(), shard.0.log.vote()) {
-        Ok(request) => request,
-        Err(reason) => return error_response(&frame, &reason.to_string()),
-    };
-    match shard.vote(request, pre).await {
-        Ok(response) => {
-            let kind = if pre { FrameKind::PreVoteReply } else { FrameKind::VoteReply };
-            let response = response_to(&frame, kind, codec::encode_vote_response(&response));
-            Frame { keeps_leading: shard.keeps_leading(), ..response }
-        }
-        Err(reason) => error_response(&frame, &reason.to_string()),
-    }
-}
-
-async fn transfer(shard: Shard, frame: Frame) -> Frame {
-    let request = match codec::decode_transfer(frame.body.clone()) {
-        Ok(request) => request,
-        Err(reason) => return error_response(&frame, &reason.to_string()),
-    };
-    match shard.0.raft.handle_transfer_leader(request).await {
-        Ok(Ok(())) => response_to(&frame, FrameKind::TransferLeaderReply, Bytes::new()),
-        Ok(Err(reason)) => error_response(&frame, &reason.to_string()),
-        Err(reason) => error_response(&frame, &reason.to_string()),
-    }
 }

@@ -27,18 +27,18 @@ const APPLY_ENTRIES: usize = 512;
 /// The maximum size of one read when applying, and of the commands that one stream yields.
 const APPLY_BYTES: usize = 8 << 20;
 
-/// The longest wait for payloads in one read, and the pause after a failed repair.
+/// The longest wait for the disk in one read, and the pause after a failed repair.
 const LOAD_WAIT: Duration = Duration::from_millis(250);
 
 pub(crate) struct LogReader {
     log: Arc<ShardLog>,
-    /// The first index of the last read, while its payloads are being loaded or repaired.
+    /// The first index of the last read, while it waits for the disk or for a repair.
     loading: Option<(u64, Load)>,
     /// The entries after the last one whose commands were restored.
     read_ahead: std::vec::IntoIter<Entry>,
 }
 
-/// A task that loads payloads. It is canceled with its reader.
+/// A task that loads entries. It is canceled with its reader.
 struct Load(JoinHandle<io::Result<Entries>>);
 
 impl Drop for Load {
@@ -80,26 +80,30 @@ impl LogReader {
     /// Reads log entries from the start of `[from, to)`: as many as `limit` allows, but at least
     /// one. If `payloads` is set, the limit includes their payloads in segment files.
     fn read(&self, from: u64, to: u64, limit: Limit, payloads: bool) -> io::Result<Entries> {
-        let (older_to, newer) = {
-            let inner = self.log.lock();
-            let first = inner.purged.map_or(0, |id| id.index + 1).max(from);
-            let tail_first = inner.tail.first().max(first);
-            let newer: Entries = if first >= inner.tail.first() {
-                take(inner.tail.range(tail_first, to).cloned(), limit)
-            } else {
-                Entries::new()
-            };
-            (inner.tail.first().min(to), newer)
+        let older_to = match self.read_tail(from, to, limit) {
+            Ok(entries) => return Ok(entries),
+            Err(older_to) => older_to,
         };
-        if !newer.is_empty() || from >= older_to {
-            return Ok(newer);
-        }
         let older = self.read_rows(from, older_to, limit, payloads)?;
         if older.is_empty() && older_to < to {
             // No older entries were found on disk, so continue with those cached in memory.
             return self.read(older_to, to, limit, payloads);
         }
         Ok(older)
+    }
+
+    /// Like [`Self::read`], but only from memory. Fails with the end of the entries that must be
+    /// read from the disk first.
+    fn read_tail(&self, from: u64, to: u64, limit: Limit) -> Result<Entries, u64> {
+        let inner = self.log.lock();
+        let first = inner.purged.map_or(0, |id| id.index + 1).max(from);
+        let older_to = inner.tail.first().min(to);
+        let newer = if first >= inner.tail.first() {
+            take(inner.tail.range(first, to).cloned(), limit)
+        } else {
+            Entries::new()
+        };
+        if newer.is_empty() && from < older_to { Err(older_to) } else { Ok(newer) }
     }
 
     fn read_rows(&self, from: u64, to: u64, limit: Limit, payloads: bool) -> io::Result<Entries> {
@@ -134,6 +138,15 @@ impl LogReader {
         }
         Ok(entries)
     }
+}
+
+/// Takes the payloads of `entries` from the page cache. Returns false if one is not there.
+fn read_cached(log: &ShardLog, entries: &mut Entries) -> bool {
+    // A miss starts a disk read outside the pool's limit, so stop trying after the first.
+    entries.iter_mut().flat_map(unloaded).all(|(location, bytes)| {
+        *bytes = log.context.payloads.read_cached(location);
+        bytes.is_some()
+    })
 }
 
 /// Loads the payloads of `entries` that are not in memory. If one is damaged, returns no entries
@@ -259,7 +272,7 @@ impl RaftLogReader<Types> for LogReader {
         Ok(self.log.vote().map(|vote| Vote { committed: vote.committed && keeps_promise, ..vote }))
     }
 
-    /// Returns no entries while a payload is slow to load, or damaged. openraft then sends a
+    /// Returns no entries while they are slow to load, or a payload is damaged. openraft then sends a
     /// heartbeat instead, and asks again until the entry is purged.
     async fn limited_get_log_entries(
         &mut self,
@@ -270,21 +283,21 @@ impl RaftLogReader<Types> for LogReader {
             it.1
         } else {
             let limit = Limit { entries: 1024, bytes: self.log.context.append_bytes_max };
-            let mut entries = self.read(start, end, limit, true)?;
-            let store = &self.log.context.payloads;
-            // A miss starts a disk read outside the pool's limit, so stop trying after the first.
-            let is_cached = entries.iter_mut().flat_map(unloaded).all(|(location, bytes)| {
-                *bytes = store.read_cached(location);
-                bytes.is_some()
-            });
-            if is_cached {
+            if let Ok(mut entries) = self.read_tail(start, end, limit)
+                && read_cached(&self.log, &mut entries)
+            {
                 return Ok(entries);
             }
-            // The entries may be purged or truncated during the load.
-            let (log, pin) = (self.log.clone(), store.pin());
+            // Replication shares its task with the heartbeats, so another one waits for the disk.
+            let reader = Self::new(self.log.clone());
             Load(Runtime::spawn(async move {
-                let _pin = pin;
-                load(&log, entries, start).await
+                // The entries may be purged or truncated during the load.
+                let _pin = reader.log.context.payloads.pin();
+                let mut entries = reader.read(start, end, limit, true)?;
+                if read_cached(&reader.log, &mut entries) {
+                    return Ok(entries);
+                }
+                load(&reader.log, entries, start).await
             }))
         };
         // A read must end soon. Once its stream is closed, a purge waits for it, and so does every

@@ -65,8 +65,8 @@ pub(crate) struct Progress {
     leadership: Mutex<Leadership>,
     /// The shard's voters; empty while they are being changed.
     voters: Mutex<Vec<ReplicaId>>,
-    /// When a write last waited for more replicas than a quorum.
-    all_needed_at: Mutex<Option<Instant>>,
+    /// When a write or a leadership transfer last waited for more replicas than a quorum.
+    all_needed_at: watch::Sender<Option<Instant>>,
     pub(crate) election: Election,
     /// Whether this replica has stopped taking part in Raft because its disk is stalled; see
     /// [`crate::stall`].
@@ -139,7 +139,7 @@ impl Progress {
             role: watch::channel(role).0,
             leadership: Mutex::default(),
             voters: Mutex::default(),
-            all_needed_at: Mutex::default(),
+            all_needed_at: watch::Sender::new(None),
             election: Election::default(),
             withdrawn: AtomicBool::new(false),
             rejecting: AtomicBool::new(false),
@@ -214,15 +214,18 @@ impl Progress {
         self.voters.lock().expect("nothing panics under this lock")
     }
 
-    /// Records that a write waits for more replicas than a quorum.
+    /// Records that a write or a leadership transfer waits for more replicas than a quorum.
     pub(crate) fn record_all_needed(&self) {
-        *self.all_needed_at.lock().expect("nothing panics under this lock") = Some(Instant::now());
+        self.all_needed_at.send_replace(Some(Instant::now()));
     }
 
-    /// Whether a write has done so within the last second. No follower is then a spare.
+    pub(crate) fn watch_all_needed(&self) -> watch::Receiver<Option<Instant>> {
+        self.all_needed_at.subscribe()
+    }
+
+    /// Whether all replicas were needed within the last second. No follower is then a spare.
     pub(crate) fn are_all_needed(&self) -> bool {
-        let at = *self.all_needed_at.lock().expect("nothing panics under this lock");
-        at.is_some_and(|at| at.elapsed().as_secs() < 1)
+        self.all_needed_at.borrow().is_some_and(|at| at.elapsed().as_secs() < 1)
     }
 
     /// Returns when this replica learned of its current term.

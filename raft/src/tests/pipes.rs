@@ -17,7 +17,7 @@ use tonic::transport::{Channel, Endpoint, Server, Uri};
 
 use super::cluster::SHARD;
 use crate::conformance::Stateless;
-use crate::{Dialer, RaftNode, RaftNodeConfig, Shard, tests};
+use crate::{Dialer, RaftNode, RaftNodeConfig, Shard, TaskGroup, tests};
 
 pub(crate) const UNLIMITED: u32 = u32::MAX;
 /// The longest delay of one read, at any rate above 0.
@@ -42,7 +42,9 @@ impl Pipes {
             let sent = listener.try_send(server).map_err(|_| io::Error::other("no listener"));
             std::future::ready(sent.map(|()| TokioIo::new(client)))
         });
-        Endpoint::from_static("http://pipe").connect_with_connector_lazy(connect)
+        Endpoint::from_static("http://pipe")
+            .executor(TaskGroup::default())
+            .connect_with_connector_lazy(connect)
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use kontiki_raft::Dialer;
+use kontiki_raft::{Dialer, TaskGroup};
 use tonic::transport::{Channel, Endpoint};
 
 use super::{Connector, Network, Role, lock};
@@ -46,6 +46,8 @@ impl PeerDialer {
             .keep_alive_while_idle(true)
             .initial_stream_window_size(4 << 20)
             .initial_connection_window_size(16 << 20);
+        let is_grouped = !matches!(role, Role::Snapshot);
+        let endpoint = if is_grouped { endpoint.executor(TaskGroup::default()) } else { endpoint };
         self.connector.clone().on_network(self.network.clone(), role).lazy_channel(&endpoint)
     }
 }

@@ -15,8 +15,8 @@ pub(super) fn raft(rng: &mut SmallRng) -> kontiki_raft::Options {
     kontiki_raft::Options {
         heartbeat_ms,
         heartbeat_gather_ms: heartbeat_ms / 4,
-        commit_gather_ms: heartbeat_ms / 8,
-        replication_gather_ms: pick(&[0, 4, 20]),
+        commit_gather_ms: heartbeat_ms / pick(&[1, 8]),
+        replication_gather_ms: pick(&[0, 4, 40]),
         election_timeout_ms_min: election,
         election_timeout_ms_max: election + heartbeat_ms,
         leader_patience_ms: pick(&[0, 2_000, 2_000]),

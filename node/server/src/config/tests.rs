@@ -331,3 +331,14 @@ fn raft_must_detect_a_full_disk_before_storage_does() {
         load(&layers).expect_err("storage would fail before Raft rejects writes").to_string();
     assert!(text.starts_with("raft.free_bytes_append_min = 1000000: must be at least "), "{text}");
 }
+
+#[test]
+fn followers_that_serve_consumers_get_entries_sooner() {
+    let delays = |fetch_from_followers| {
+        let mut config = Config::default();
+        config.kafka.fetch_from_followers = fetch_from_followers;
+        let raft = config.raft_options();
+        (raft.replication_gather_ms, raft.commit_gather_ms)
+    };
+    assert_eq!([false, true].map(delays), [(40, 150), (4, 20)]);
+}

@@ -11,7 +11,7 @@ use hyper_util::rt::TokioIo;
 use kontiki_gateway::accept::ListenerSecurity;
 use kontiki_gateway::secret::Secret;
 use kontiki_gateway::tls::{PlainText, Tls};
-use kontiki_raft::Dialer;
+use kontiki_raft::{Dialer, TaskGroup};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tonic::transport::{Channel, Endpoint};
@@ -45,12 +45,11 @@ impl PeerDialer {
     /// stay unacknowledged for `ack_timeout`.
     fn connect(
         &self,
-        address: &str,
+        endpoint: Endpoint,
         ping_timeout_ms: u64,
         ack_timeout: Option<Duration>,
     ) -> Channel {
-        let endpoint =
-            self.endpoint(address).keep_alive_timeout(Duration::from_millis(ping_timeout_ms));
+        let endpoint = endpoint.keep_alive_timeout(Duration::from_millis(ping_timeout_ms));
         let tls = self.guard.tls.as_ref().map(|(tls, _)| Arc::clone(tls));
         let secret = self.guard.secret.clone();
         // In the first phase of a migration to TLS, connect without TLS and without the peer
@@ -66,6 +65,15 @@ impl PeerDialer {
             let task = tokio::spawn(open(uri, tls, secret, timeout, ack_timeout));
             async move { task.await.map_err(io::Error::other)?.map(TokioIo::new) }
         }))
+    }
+
+    /// Returns an endpoint whose connection and requests share a task, so that none may block.
+    fn grouped_endpoint(&self, address: &str) -> Endpoint {
+        self.endpoint(address).executor(TaskGroup::default())
+    }
+
+    fn bulk_keepalive_timeout_ms(&self) -> u64 {
+        self.options.keepalive_timeout_ms.max(SNAPSHOT_KEEPALIVE_TIMEOUT_MS)
     }
 
     fn endpoint(&self, address: &str) -> Endpoint {
@@ -143,17 +151,18 @@ impl Dialer for PeerDialer {
         // TCP acknowledgments do not wait behind data, so they reveal a partition before pings.
         let ack_timeout_ms = keepalive_ms.saturating_add(timeout_ms).min(i32::MAX as u64);
         let ping_timeout_ms = timeout_ms.saturating_mul(DATA_KEEPALIVE_FACTOR);
-        self.connect(address, ping_timeout_ms, Some(Duration::from_millis(ack_timeout_ms)))
+        let ack_timeout = Duration::from_millis(ack_timeout_ms);
+        self.connect(self.grouped_endpoint(address), ping_timeout_ms, Some(ack_timeout))
     }
 
     fn dial_for_entries(&self, address: &str) -> Channel {
         // Raft detects a stall itself, and then lets the followers elect another leader.
-        self.dial_for_snapshot(address)
+        self.connect(self.grouped_endpoint(address), self.bulk_keepalive_timeout_ms(), None)
     }
 
     fn dial_for_snapshot(&self, address: &str) -> Channel {
-        let timeout = self.options.keepalive_timeout_ms.max(SNAPSHOT_KEEPALIVE_TIMEOUT_MS);
-        self.connect(address, timeout, None)
+        // The request of a snapshot reads from the disk.
+        self.connect(self.endpoint(address), self.bulk_keepalive_timeout_ms(), None)
     }
 
     fn dial(&self, address: &str) -> Channel {
@@ -166,7 +175,8 @@ impl Dialer for PeerDialer {
             // hold clones of the channels.
             channels.clear();
         }
-        let channel = self.connect(address, self.options.keepalive_timeout_ms, None);
+        let channel =
+            self.connect(self.grouped_endpoint(address), self.options.keepalive_timeout_ms, None);
         channels.insert(address.to_owned(), channel.clone());
         channel
     }

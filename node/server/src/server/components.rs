@@ -23,6 +23,7 @@ use kontiki_storage::id::NodeId;
 use kontiki_storage::payload::Payloads;
 use kontiki_storage_rocks::{RocksEngine, Salvage, mark, salvage_if_requested};
 use rustix::io::Errno;
+use tokio::io::AsyncReadExt as _;
 
 use super::data_dir::{DataDir, DataDirError};
 use crate::config::{Config, ListenOptions};
@@ -204,7 +205,7 @@ pub async fn broker(
         join: config.node.join.clone(),
         options,
         cluster: config.cluster.clone(),
-        raft: config.raft.clone(),
+        raft: config.raft_options(),
         access: config.access.clone(),
         sqs_account: config.sqs.account.clone(),
     });
@@ -254,7 +255,7 @@ pub fn committer(
     let (wake_writer, wake_reader) = UnixStream::pair()?;
     wake_writer.set_nonblocking(true)?;
     wake_reader.set_nonblocking(true)?;
-    let wake_reader = tokio::net::UnixStream::from_std(wake_reader)?;
+    let mut wake_reader = tokio::net::UnixStream::from_std(wake_reader)?;
     let completions = committer.defer_completions(move || {
         // If the socket buffer is full, a wake-up is already pending.
         let _ = (&wake_writer).write(&[0]);
@@ -266,13 +267,12 @@ pub fn committer(
         let _ = done.send(());
     })?;
     Ok(async move {
-        let mut is_wake_open = true;
+        let (mut is_wake_open, mut bytes) = (true, [0; 64]);
         loop {
             tokio::select! {
                 biased;
-                _ = wake_reader.readable(), if is_wake_open => {
-                    let mut bytes = [0; 64];
-                    is_wake_open = !matches!(wake_reader.try_read(&mut bytes), Ok(0));
+                read = wake_reader.read(&mut bytes), if is_wake_open => {
+                    is_wake_open = !matches!(read, Ok(0));
                     completions.deliver();
                 }
                 ended = &mut ended => {

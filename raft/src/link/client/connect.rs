@@ -207,7 +207,7 @@ async fn connect(links: &Arc<Links>, link: &Link, route: Route<'_>) -> Option<St
     let (start, started) = oneshot::channel::<Arc<Outbox>>();
     let entries = stream::once(started).flat_map(stream::iter).flat_map(Outbox::messages);
     let handshakes = try_join(
-        open(links.dialer.dial(address), outgoing(None, frames).boxed()),
+        open(links.dialer.dial(address), outgoing(frames).boxed()),
         open(links.dialer.dial_for_entries(address), entries.boxed()),
     );
     let (control, data) = match handshakes.await {

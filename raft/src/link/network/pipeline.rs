@@ -30,6 +30,7 @@ impl Network {
             session,
             input: input.fuse(),
             appended: self.factory.log.appended(),
+            all_needed: self.factory.progress.watch_all_needed(),
             in_flight: VecDeque::new(),
             in_flight_bytes: 0,
             timer: Box::pin(tokio::time::sleep(self.factory.timeout)),
@@ -67,6 +68,12 @@ impl Network {
             }
         }))
     }
+
+    /// Whether a quorum without this follower has the entry at `index` of the leader with `vote`.
+    fn is_covered(&self, vote: Vote, index: u64) -> bool {
+        let (entry, voters) = (log_id(vote.leader_id.term, index), self.factory.progress.voters());
+        self.factory.followers.has_quorum_without(self.target, &voters, vote, entry)
+    }
 }
 
 /// The ordered AppendEntries requests of one replication stream to a follower.
@@ -81,6 +88,8 @@ struct Pipeline<'s, S> {
     input: futures_util::stream::Fuse<S>,
     /// The index of the last entry in the leader's log.
     appended: watch::Receiver<u64>,
+    /// Changes when a follower that was a spare is needed at once.
+    all_needed: watch::Receiver<Option<Instant>>,
     /// For each unanswered request, the size of its entries (0 if it has none) and its send time.
     in_flight: VecDeque<(usize, Instant)>,
     in_flight_bytes: usize,
@@ -116,8 +125,7 @@ where
                 && self.in_flight_bytes < factory.window_bytes;
             let open = has_capacity && !self.input.is_done();
             let now = Instant::now();
-            let paused_until = self.pacing.entries_due().filter(|due| now < *due);
-            let paused_until = paused_until.max(self.catch_up_due());
+            let paused_until = self.spare_due(now).max(self.catch_up_due());
             let commit_due = (self.in_flight_bytes == 0).then(|| self.pacing.commit_due());
             let polls_input = open
                 && paused_until.is_none()
@@ -144,7 +152,8 @@ where
                 }
                 // `changed` cannot fail: the Raft log owns the channel's sender and outlives this
                 // stream.
-                _ = self.appended.changed(), if open && !polls_input && paused_until.is_none() => {}
+                _ = self.appended.changed(), if open && !polls_input => {}
+                _ = self.all_needed.changed(), if paused_until.is_some() => {}
                 () = self.timer.as_mut(), if has_in_flight || open && !polls_input => {
                     if deadline <= Instant::now() && !self.extend(&mut deadline) {
                         let timed_out = self.session.error("AppendEntries timed out");
@@ -176,23 +185,25 @@ where
         if bytes > 0
             && let (Some(vote), Some(matched)) = (self.vote, matched)
         {
-            let Network { factory, target, acknowledged, .. } = self.network;
-            acknowledged.record(vote, Some(matched));
-            let voters = factory.progress.voters();
-            let is_spare = factory.followers.has_quorum_without(*target, &voters, vote, matched);
+            self.network.acknowledged.record(vote, Some(matched));
             let is_fast = self.pacing.on_response(sent_at.elapsed());
-            self.pacing.set_spare(is_spare && is_fast && !factory.progress.are_all_needed());
+            self.pacing.set_spare(is_fast && self.network.is_covered(vote, matched.index));
         }
+    }
+
+    /// Returns the time until which this follower gets no entries because it is a spare.
+    fn spare_due(&mut self, now: Instant) -> Option<Instant> {
+        let (network, vote, last) = (self.network, self.vote?, *self.appended.borrow_and_update());
+        let due = self.pacing.paused_until(now, last, |index| network.is_covered(vote, index));
+        due.filter(|_| !network.factory.progress.are_all_needed())
     }
 
     /// Returns the time until which the rate limit of a catch-up delays the next request.
     fn catch_up_due(&mut self) -> Option<Instant> {
-        let (Network { factory, target, .. }, vote) = (self.network, self.vote?);
+        let (network @ Network { factory, target, .. }, vote) = (self.network, self.vote?);
         let is_spare = |index| {
-            let entry = log_id(vote.leader_id.term, index);
-            let voters = factory.progress.voters().clone();
             factory.shard != ShardId::CATALOG
-                && factory.followers.has_quorum_without(*target, &voters, vote, entry)
+                && network.is_covered(vote, index)
                 && !factory.progress.are_all_needed()
                 && !factory.log.transfers.get(*target).is_some_and(|it| it.is_urgent())
         };
@@ -204,6 +215,7 @@ where
         self.last = last.or(self.last);
         self.sent_index = last.or(request.prev_log_id).map_or(0, |id| id.index);
         let sent = Sent {
+            last: self.sent_index,
             entries: request.entries.len(),
             bytes: request.entries.iter().map(crate::types::entry_size).sum(),
             is_uncommitted: request.leader_commit < last,

@@ -7,18 +7,44 @@ use crate::tests::cluster::Cluster;
 use crate::types::{Vote, log_id};
 
 const MS: Duration = Duration::from_millis(1);
-const SMALL: Sent = Sent { entries: 1, bytes: 100, is_uncommitted: true, has_backlog: false };
+const SMALL: Sent =
+    Sent { last: 0, entries: 1, bytes: 100, is_uncommitted: true, has_backlog: false };
 
 #[test]
 fn only_a_spare_without_a_backlog_waits() {
     let now = Instant::now();
     let mut pacing = Pacing::new(MS * 3, MS * 20, now);
-    assert_eq!(pacing.entries_due(), None);
+    assert_eq!(pacing.paused_until(now, 0, |_| true), None);
     pacing.set_spare(true);
     pacing.on_sent(SMALL, now + MS);
-    assert_eq!(pacing.entries_due(), Some(now + MS * 4));
+    assert_eq!(pacing.paused_until(now + MS, 0, |_| true), Some(now + MS * 4));
+    assert_eq!(pacing.paused_until(now + MS * 4, 0, |_| true), None);
     pacing.on_sent(Sent { has_backlog: true, ..SMALL }, now + MS);
-    assert_eq!(pacing.entries_due(), None);
+    assert_eq!(pacing.paused_until(now + MS, 0, |_| true), None);
+}
+
+#[test]
+fn a_spare_gets_an_entry_as_soon_as_the_other_followers_are_late_with_it() {
+    let start = Instant::now();
+    let mut pacing = Pacing::new(MS * 40, MS * 150, start);
+    pacing.set_spare(true);
+    let mut pause = |ms, last, covered| {
+        let due = pacing.paused_until(start + MS * ms, last, |index| index <= covered);
+        due.map(|due| (due - start).as_millis())
+    };
+    assert_eq!(pause(1, 1, 0), Some(5));
+    assert_eq!(pause(5, 1, 1), Some(40));
+    assert_eq!(pause(10, 2, 1), Some(14));
+    assert_eq!(pause(12, 3, 1), Some(14), "a later entry does not postpone the earlier one");
+    assert_eq!(pause(14, 3, 1), None);
+}
+
+#[test]
+fn a_follower_that_is_always_slow_is_no_spare_even_within_the_delay() {
+    let mut pacing = Pacing::new(MS * 40, MS * 150, Instant::now());
+    let fast = (0..40).filter(|_| pacing.on_response(MS * 5)).count();
+    assert_eq!(fast, 31);
+    assert!(pacing.on_response(MS));
 }
 
 #[test]

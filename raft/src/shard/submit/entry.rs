@@ -95,12 +95,14 @@ impl Drop for InFlightEntry {
         drop(self.take_waiters());
         let mut queue = self.submitter.lock();
         queue.window.remove(self.slot);
-        let is_idle = queue.window.entries() == 0;
+        let (is_idle, has_queued) = (queue.window.entries() == 0, !queue.commands.is_empty());
         drop(queue);
         if is_idle {
             self.submitter.0.idle.notify_waiters();
         }
-        self.submitter.0.wake.notify_one();
+        if has_queued {
+            self.submitter.0.wake.notify_one();
+        }
     }
 }
 
