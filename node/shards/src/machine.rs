@@ -251,7 +251,9 @@ impl Machine for PartitionsReplica {
 
     fn flush(&mut self, batch: &mut WriteBatch) {
         if let Some(machine) = &mut self.machine {
+            let earlier_ops = batch.ops().len();
             machine.flush(batch);
+            self.tracker.applied(&batch.ops()[earlier_ops..]);
         }
     }
 

@@ -19,21 +19,22 @@ fn contains(range: &KeyRange, key: &[u8]) -> bool {
 /// Returns the value of a row as if `batch` were already written. Takes time linear in the size of
 /// `batch`.
 pub fn get(view: &dyn View, batch: &WriteBatch, row_key: &[u8]) -> Result<Option<Bytes>, Error> {
-    for op in batch.ops().iter().rev() {
-        match op {
-            Op::Put { family: Family::State, key, value } if key.as_ref() == row_key => {
-                return Ok(Some(value.clone()));
-            }
-            Op::Delete { family: Family::State, key } if key.as_ref() == row_key => {
-                return Ok(None);
-            }
-            Op::DeleteRange { family: Family::State, range } if contains(range, row_key) => {
-                return Ok(None);
-            }
-            Op::Put { .. } | Op::Delete { .. } | Op::DeleteRange { .. } => {}
-        }
+    match last_change(batch.ops(), row_key) {
+        Some(value) => Ok(value.cloned()),
+        None => view.get(Family::State, row_key),
     }
-    view.get(Family::State, row_key)
+}
+
+/// Returns the value with which `ops` leave a row, if they change it. A deleted row has no value.
+pub fn last_change<'a>(ops: &'a [Op], row_key: &[u8]) -> Option<Option<&'a Bytes>> {
+    ops.iter().rev().find_map(|op| match op {
+        Op::Put { family: Family::State, key, value } if key.as_ref() == row_key => {
+            Some(Some(value))
+        }
+        Op::Delete { family: Family::State, key } if key.as_ref() == row_key => Some(None),
+        Op::DeleteRange { family: Family::State, range } if contains(range, row_key) => Some(None),
+        Op::Put { .. } | Op::Delete { .. } | Op::DeleteRange { .. } => None,
+    })
 }
 
 /// Returns the first `rows` rows of `range` in key order, as if `batch` were already written. The

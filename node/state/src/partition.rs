@@ -38,7 +38,7 @@ pub use self::compaction::{
 };
 pub use self::hooks::QueueHooks;
 pub use self::jumps::Jumps;
-pub use self::kind::PartitionKind;
+pub use self::kind::{PartitionKind, QueueKind};
 pub use self::machine::{DELETION_MARKER_TTL_MS, Partitions};
 pub use self::position::{ExpiredRange, Position};
 pub use self::reply::{BatchAppendReply, Reply, TrimReply};

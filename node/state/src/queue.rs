@@ -52,6 +52,7 @@ pub(crate) mod apply;
 pub(crate) mod batches;
 mod bounds;
 mod by_group;
+mod cache;
 mod command;
 mod consumers;
 mod delivery;

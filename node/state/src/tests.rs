@@ -66,6 +66,17 @@ impl Shard {
         machine.apply(rows, *stamp, command, payloads, batch, effects).unwrap()
     }
 
+    /// Returns the number of unwritten row changes, including deferred ones.
+    pub(crate) fn changes(&mut self) -> usize {
+        self.machine.flush(&mut self.batch);
+        self.batch.ops().len()
+    }
+
+    /// Whether no command has changed a row or a payload reference since the last write.
+    pub(crate) fn is_unchanged(&mut self) -> bool {
+        self.changes() == 0 && self.batch.is_empty()
+    }
+
     pub(crate) fn write(&mut self) {
         self.machine.flush(&mut self.batch);
         self.rows.write(std::mem::take(&mut self.batch));

@@ -28,7 +28,7 @@ use crate::rejection::Rejection;
 impl Partitions {
     /// Applies one committed command: updates the state, adds the changed rows to `batch`, and adds
     /// notifications for the broker to `effects`. `view` and `batch` together must reflect all
-    /// earlier commands.
+    /// earlier commands. The row of an appended partition is added only by a later flush.
     ///
     /// # Errors
     /// Fails on a storage error, after which this state machine must not be used again. A

@@ -3,7 +3,7 @@
 //! Memory: about 400 bytes per partition and 48 per open transaction, plus the state in
 //! [`super::producers`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kontiki_storage::engine::{Order, ScanLimit};
 use kontiki_storage::id::{PartitionId, TopicId};
@@ -48,6 +48,8 @@ fn absent(state: Option<&PartitionState>, partition: PartitionId) -> Rejection {
 pub struct Partitions {
     pub(crate) space: Space,
     pub(crate) rows: BTreeMap<PartitionId, Box<PartitionState>>,
+    /// The partitions whose rows the next [`flush`](Self::flush) writes.
+    pub(crate) unflushed: BTreeSet<PartitionId>,
     pub(super) producers: Producers,
     /// The feature level (the replicated version that enables new behavior) at which commands are
     /// applied; see [`super::Command::RaiseLevel`].
@@ -80,7 +82,7 @@ impl Partitions {
         let producers = Producers::load(view, space, &is_moving)?;
         let level = read::level(view, space)?;
         let floor = read::floor(view, space)?;
-        Ok(Self { space, rows, producers, level, floor })
+        Ok(Self { space, rows, unflushed: BTreeSet::new(), producers, level, floor })
     }
 
     /// Loads the state, including the changes in `batch` that are not yet written to the engine.
@@ -197,17 +199,23 @@ impl Partitions {
     /// Writes a partition's in-memory state to the batch.
     pub(super) fn put(&self, partition: PartitionId, batch: &mut WriteBatch) {
         let state = self.rows.get(&partition).expect("the command just updated the partition");
-        Self::put_row(self.space, partition, state, batch);
+        batch.put(Family::State, key::partition(self.space, partition), state.encode());
     }
 
-    /// Adds a write of the partition's state to the storage write batch.
-    pub fn put_row(
-        space: Space,
-        partition: PartitionId,
-        state: &PartitionState,
-        batch: &mut WriteBatch,
-    ) {
-        batch.put(Family::State, key::partition(space, partition), state.encode());
+    /// Like [`put`](Self::put), but once for all commands of a write batch.
+    pub(super) fn put_at_flush(&mut self, partition: PartitionId) {
+        // Only a panic in a command halts the replica at the entry that caused it.
+        self.rows[&partition].assert_consistent();
+        self.unflushed.insert(partition);
+    }
+
+    /// Writes the rows that commands have deferred, except those that were removed since.
+    pub(crate) fn flush(&mut self, batch: &mut WriteBatch) {
+        while let Some(partition) = self.unflushed.pop_first() {
+            if self.rows.contains_key(&partition) {
+                self.put(partition, batch);
+            }
+        }
     }
 
     /// Returns a state that marks a partition as deleted, for a delete command that arrives before

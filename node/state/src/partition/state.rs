@@ -336,7 +336,7 @@ impl PartitionState {
             && self.transactions.as_ref().is_none_or(|all| all.is_consistent(self.log_end_offset))
     }
 
-    fn assert_consistent(&self) {
+    pub(crate) fn assert_consistent(&self) {
         assert!(self.is_consistent(), "inconsistent partition state: {self:?}");
     }
 }

@@ -28,7 +28,7 @@ mod transferred;
 mod transition;
 mod write_once;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -135,6 +135,7 @@ fn check_list_len(field: &str, count: u64) -> Result<(), Rejection> {
 pub(crate) struct QueueUpdate<'a> {
     pub(crate) queue: &'a mut Queue,
     pub(crate) partition: &'a mut PartitionState,
+    unflushed_partitions: &'a mut BTreeSet<PartitionId>,
     pub(crate) settings: Arc<QueueSettings>,
     pub(crate) ctx: QueueContext<'a>,
     /// For each record batch, by base offset, the number of settled (for example acknowledged)
@@ -178,7 +179,7 @@ impl<'a> QueueUpdate<'a> {
         };
         let Machine { partitions, queues } = machine;
         let (space, level) = (partitions.space(), partitions.level());
-        let partition = partitions.row_mut(id);
+        let partition = partitions.rows.get_mut(&id).expect("the partition is live or draining");
         let (queue, pending) =
             queues.queue_and_pending(id).expect("every queue partition has queue state");
         let Context { view, stamp, batch, effects, .. } = context;
@@ -189,6 +190,7 @@ impl<'a> QueueUpdate<'a> {
         Ok(Self {
             queue,
             partition,
+            unflushed_partitions: &mut partitions.unflushed,
             settings,
             ctx,
             settle_counts,
@@ -252,12 +254,12 @@ impl<'a> QueueUpdate<'a> {
         Ok(())
     }
 
-    /// Writes the queue's state to storage, and also its partition's state if that has changed.
+    /// Has the next flush write the queue's state, and its partition's state if that has changed.
     pub(crate) fn finish(mut self) {
         self.flush_tracking();
         self.finish_kept();
         self.select_active(std::iter::empty());
-        let Self { queue, partition, mut ctx, appended, batches, .. } = self;
+        let Self { queue, partition, unflushed_partitions, mut ctx, appended, batches, .. } = self;
         if queue.state.is_idle() {
             // The queue is empty, so cancel its next scheduled timer.
             queue.state.due_ms = None;
@@ -274,7 +276,8 @@ impl<'a> QueueUpdate<'a> {
         queue.state.end_sparing();
         queue.put(&mut ctx);
         if appended || partition.batches != batches {
-            Partitions::put_row(ctx.space, ctx.id, partition, ctx.batch);
+            partition.assert_consistent();
+            unflushed_partitions.insert(ctx.id);
         }
         ctx.effects.push(Effect::QueueChanged { queue: ctx.id });
     }

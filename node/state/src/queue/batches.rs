@@ -13,6 +13,9 @@ use crate::partition::{PartitionState, decode_batch};
 
 /// Returns the batch that contains `offset`.
 pub(super) fn containing(ctx: &mut QueueContext<'_>, offset: Offset) -> Result<Batch, Error> {
+    if let Some(batch) = ctx.pending.cache.batch(ctx.id, offset) {
+        return Ok(batch.clone());
+    }
     let row_key = key::batch(ctx.space, ctx.id, offset);
     if let Some(row) = ctx.get(&row_key)? {
         return decode_batch(ctx.space.shard, &(row_key, row));
@@ -68,6 +71,7 @@ fn remove(
     batch: &Batch,
 ) -> Result<(), Error> {
     ctx.delete(key::batch(ctx.space, ctx.id, batch.base_offset));
+    ctx.pending.cache.remove_batch(ctx.id, batch.base_offset);
     match batch.row.payload {
         PayloadRef::Stored(location) => ctx.batch.release(location),
         PayloadRef::Inline(_) => {}
@@ -77,10 +81,28 @@ fn remove(
     partition.bytes -= bytes;
     partition.batches -= 1;
     if batch.base_offset == partition.first_base_offset {
-        let rest = key::batches(ctx.space, ctx.id, batch.next_offset(), partition.log_end_offset);
-        let next = ctx.first(rest)?.and_then(|(row_key, _)| key::batch_offset(&row_key));
-        partition.first_base_offset = next.unwrap_or(partition.log_end_offset);
+        partition.first_base_offset = first_base_offset(ctx, partition, batch.next_offset())?;
         partition.log_start_offset = partition.log_start_offset.max(partition.first_base_offset);
     }
     Ok(())
+}
+
+/// Returns the offset of a queue's oldest batch, given that none begins before `from`, or else the
+/// end of its log.
+fn first_base_offset(
+    ctx: &mut QueueContext<'_>,
+    partition: &PartitionState,
+    from: Offset,
+) -> Result<Offset, Error> {
+    let end = partition.log_end_offset;
+    if partition.batches == 0 {
+        return Ok(end);
+    }
+    // Most queues are settled in order, and a scan costs several times as much as a lookup.
+    let is_batch_at_each_offset = from.0 + partition.batches == end.0;
+    if is_batch_at_each_offset || ctx.get(&key::batch(ctx.space, ctx.id, from))?.is_some() {
+        return Ok(from);
+    }
+    let next = ctx.first(key::batches(ctx.space, ctx.id, from, end))?;
+    Ok(next.and_then(|(row_key, _)| key::batch_offset(&row_key)).unwrap_or(end))
 }

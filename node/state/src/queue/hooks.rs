@@ -168,7 +168,7 @@ impl QueueHooks for Queues {
         batch: &mut WriteBatch,
         range: KeyRange,
     ) -> Result<(), Error> {
-        let rows = self.pending.0.scan(view, batch, range.clone(), POINT_DELETES_MAX)?;
+        let rows = self.pending.index.scan(view, batch, range.clone(), POINT_DELETES_MAX)?;
         if rows.len() == POINT_DELETES_MAX {
             batch.delete_range(Family::State, range);
         } else {

@@ -13,6 +13,7 @@ use kontiki_storage::key::{Space, queue as keys};
 use kontiki_storage::{Error, Family, View, WriteBatch};
 
 use super::bounds::ScanBounds;
+use super::cache::RowCache;
 use super::consumers::{ConsumerRow, ConsumerTable};
 use super::delivery::{DeliveryRow, DeliveryState, Turn};
 use super::pages;
@@ -39,10 +40,15 @@ pub(crate) struct Machine<'a> {
     pub queues: &'a mut Queues,
 }
 
-/// An index of the rows changed in the current write batch, so that reads see them before the batch
-/// is written.
+/// The state that commands keep between themselves and storage.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct PendingRows(pub(super) BatchIndex);
+pub(crate) struct PendingRows {
+    /// The rows changed in the current write batch, so that reads see them before it is written.
+    pub(super) index: BatchIndex,
+    pub(super) cache: RowCache,
+    /// The queues whose rows the next [`Queues::flush`] writes.
+    unflushed: BTreeSet<PartitionId>,
+}
 
 /// The in-memory state of one queue.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -95,7 +101,7 @@ pub(crate) struct QueueContext<'a> {
     /// The shard's feature level.
     pub level: FeatureLevel,
     pub batch: &'a mut WriteBatch,
-    pub(super) pending: &'a mut BatchIndex,
+    pub(super) pending: &'a mut PendingRows,
     pub effects: &'a mut Vec<Effect>,
 }
 
@@ -113,14 +119,14 @@ impl QueueContext<'_> {
     }
 
     pub(super) fn get(&mut self, key: &[u8]) -> Result<Option<Bytes>, Error> {
-        self.pending.get(self.view, self.batch, key)
+        self.pending.index.get(self.view, self.batch, key)
     }
 
     pub(crate) fn scan(&mut self, range: KeyRange, rows: usize) -> Result<Vec<Row>, Error> {
         if range.start >= range.end {
             return Ok(Vec::new());
         }
-        self.pending.scan(self.view, self.batch, range, rows)
+        self.pending.index.scan(self.view, self.batch, range, rows)
     }
 
     pub(super) fn first(&mut self, range: KeyRange) -> Result<Option<Row>, Error> {
@@ -128,7 +134,7 @@ impl QueueContext<'_> {
     }
 
     pub(crate) fn last(&mut self, range: &KeyRange) -> Result<Option<Row>, Error> {
-        self.pending.last(self.view, self.batch, range)
+        self.pending.index.last(self.view, self.batch, range)
     }
 
     pub(super) fn put(&mut self, key: Bytes, value: Bytes) {
@@ -249,6 +255,7 @@ impl Queue {
         ctx.delete(keys::resume_point(ctx.space, ctx.id, offset));
     }
 
+    /// Writes the changed pages now, and the queue's row at the next [`Queues::flush`].
     pub(super) fn put(&mut self, ctx: &mut QueueContext<'_>) {
         self.flush_pages(ctx);
         self.state.delayed = self.delayed.len() as u64;
@@ -258,7 +265,7 @@ impl Queue {
             self.deliveries.len() as u64,
             "the queue's counters do not match its in-flight messages"
         );
-        ctx.batch.put(Family::State, keys::queue(ctx.space, ctx.id), state.encode());
+        ctx.pending.unflushed.insert(ctx.id);
     }
 
     /// Returns the (due time, offset) at which to start scanning for messages that are still
@@ -306,7 +313,21 @@ impl Queues {
     /// Prepares reads to see the uncommitted changes in `batch`. Must be called before each
     /// command.
     pub fn begin(&mut self, batch: &WriteBatch) {
-        self.pending.0.begin(batch);
+        self.pending.index.begin(batch);
+    }
+
+    /// Writes the rows that commands have deferred, except those of queues that were deleted since.
+    pub(crate) fn flush(&mut self, batch: &mut WriteBatch) {
+        while let Some(id) = self.pending.unflushed.pop_first() {
+            if let Some(state) = self.get(id) {
+                batch.put(Family::State, keys::queue(self.space, id), state.encode());
+            }
+        }
+    }
+
+    /// Forgets the cached rows. Must be called before other code changes or removes them.
+    pub(crate) fn clear_cache(&mut self) {
+        self.pending.cache = RowCache::default();
     }
 
     /// Marks all current leases as [interrupted](QueueState::interrupted_below).
@@ -345,9 +366,9 @@ impl Queues {
     pub(super) fn queue_and_pending(
         &mut self,
         queue: PartitionId,
-    ) -> Option<(&mut Queue, &mut BatchIndex)> {
+    ) -> Option<(&mut Queue, &mut PendingRows)> {
         let Self { queues, pending, .. } = self;
-        Some((queues.get_mut(&queue)?, &mut pending.0))
+        Some((queues.get_mut(&queue)?, pending))
     }
 
     /// Whether both state machines hold the same state, ignoring caches.

@@ -10,6 +10,10 @@ use kontiki_storage::batch::Op;
 use kontiki_storage::engine::{KeyRange, Order, Row, ScanLimit};
 use kontiki_storage::{Error, Family, View, WriteBatch};
 
+use crate::overlay;
+
+/// A lookup searches up to this many new operations directly, which is cheaper than indexing them.
+const UNINDEXED_OPS_MAX: usize = 32;
 /// Maximum bytes of rows per scan. A scan always returns at least one row.
 const SCAN_BYTES_MAX: usize = 1 << 20;
 
@@ -71,9 +75,12 @@ impl BatchIndex {
         batch: &WriteBatch,
         key: &[u8],
     ) -> Result<Option<Bytes>, Error> {
-        self.catch_up(batch);
-        if let Some(value) = self.changed.get(key) {
-            return Ok(value.clone());
+        if !(self.ops..=self.ops + UNINDEXED_OPS_MAX).contains(&batch.ops().len()) {
+            self.catch_up(batch);
+        }
+        let unindexed = overlay::last_change(&batch.ops()[self.ops..], key);
+        if let Some(value) = unindexed.or_else(|| self.changed.get(key).map(Option::as_ref)) {
+            return Ok(value.cloned());
         }
         if self.is_removed(key) {
             return Ok(None);

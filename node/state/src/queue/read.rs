@@ -66,6 +66,11 @@ pub fn batch_of(
     queue: PartitionId,
     offset: Offset,
 ) -> Result<Option<Batch>, Error> {
+    // Most reads begin at a batch's first offset, and a lookup is much cheaper than a scan.
+    let row_key = key::batch(space, queue, offset);
+    if let Some(row) = view.get(Family::State, &row_key)? {
+        return decode_batch(space.shard, &(row_key, row)).map(Some);
+    }
     let range = key::batches(space, queue, Offset(0), Offset(offset.0.saturating_add(1)));
     let rows = view.scan(Family::State, range, Order::Reverse, ScanLimit::rows(1))?;
     let batch = rows.first().map(|row| decode_batch(space.shard, row)).transpose()?;

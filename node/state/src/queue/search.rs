@@ -410,6 +410,10 @@ impl MessageSearch {
         if offset >= self.ahead_to {
             self.ahead.clear();
             self.ahead_to = Offset(self.end.0.min(offset.0 + ROWS_PER_SCAN));
+            if self.ahead_to.0 == offset.0 + 1 {
+                self.ahead.extend(read_row(ctx, offset)?.map(|row| (offset, row)));
+                return Ok(self.ahead.get(&offset).copied());
+            }
             let range = keys::messages(ctx.space, ctx.id, offset, self.ahead_to);
             let page = usize::try_from(ROWS_PER_SCAN).expect("the page size fits in usize");
             for (row_key, value) in ctx.scan(range, page)? {

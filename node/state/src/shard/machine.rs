@@ -11,7 +11,7 @@ use super::{Command, Outcome, Reply, Senders, encode_outcome, era, fence};
 use crate::apply::Context;
 use crate::catalog::{self, Catalog, FeatureLevel};
 use crate::effect::Effect;
-use crate::partition::Partitions;
+use crate::partition::{self, Partitions};
 use crate::queue::{self, Queues};
 use crate::rejection::Rejection;
 use crate::restore::RestoreCommand;
@@ -66,7 +66,7 @@ impl ShardMachine {
     /// [`Skipped`](super::Skipped). Call [`flush`](Self::flush) before `batch` is written.
     ///
     /// Keep passing the same `batch` until it has been written: `view` and `batch` together must
-    /// hold the changes of all earlier commands, or replicas diverge. The payload of a rejected or
+    /// hold the rows of all earlier commands, or replicas diverge. The payload of a rejected or
     /// duplicate record batch is not kept.
     ///
     /// # Errors
@@ -89,8 +89,16 @@ impl ShardMachine {
             // A restore scans all rows, which must not depend on where a replica's batches end.
             self.flush(batch);
         }
+        let admitted = self.admit(command);
+        if let Self::Partitions(partitions, queues, ..) = self
+            && admitted.as_ref().is_ok_and(needs_current_rows)
+        {
+            partitions.flush(batch);
+            queues.flush(batch);
+            queues.clear_cache();
+        }
         let context = Context { view, stamp, payloads, batch, effects: &mut effects.data };
-        let outcome = self.execute(context, &mut effects.catalog, command)?;
+        let outcome = self.execute(context, &mut effects.catalog, admitted)?;
         #[cfg(feature = "faults")]
         crate::fault::check(command, payloads);
         Ok(encode_outcome(&outcome))
@@ -100,7 +108,11 @@ impl ShardMachine {
     pub fn flush(&mut self, batch: &mut WriteBatch) {
         match self {
             Self::Catalog(_) => {}
-            Self::Partitions(partitions, .., senders) => senders.flush(partitions.space(), batch),
+            Self::Partitions(partitions, queues, _, senders) => {
+                partitions.flush(batch);
+                queues.flush(batch);
+                senders.flush(partitions.space(), batch);
+            }
             Self::Restoring(restoring, senders) => senders.flush(restoring.space, batch),
         }
     }
@@ -116,9 +128,9 @@ impl ShardMachine {
         &mut self,
         context: Context<'_>,
         catalog_effects: &mut Vec<catalog::Effect>,
-        command: &[u8],
+        command: Result<Command, Rejection>,
     ) -> Result<Outcome, Error> {
-        Ok(match (self.admit(command), &mut *self) {
+        Ok(match (command, &mut *self) {
             (Err(rejection), _) => Err(rejection),
             (Ok(Command::Restore(RestoreCommand::QueueEnds { .. })), Self::Restoring(shard, _)) => {
                 Ok(queue_ends(&context, shard.space)?)
@@ -232,6 +244,26 @@ impl ShardMachine {
 pub(super) fn begin(partitions: &mut Partitions, queues: &mut Queues, batch: &WriteBatch) {
     partitions.begin(batch);
     queues.begin(batch);
+}
+
+/// Whether a command may read the rows of partitions and queues instead of their in-memory state,
+/// drop that state, or change rows that the queues cache. The frequent commands do none of this.
+fn needs_current_rows(command: &Command) -> bool {
+    use partition::Command as P;
+    !matches!(
+        command,
+        Command::Queue(_)
+            | Command::Group(_)
+            | Command::Transaction(_)
+            | Command::Partition(
+                P::Append(_)
+                    | P::AppendAt { .. }
+                    | P::AppendResuming { .. }
+                    | P::AppendMoved { .. }
+                    | P::AppendEvents(_)
+                    | P::CommitPositions(_)
+            )
+    )
 }
 
 fn queue_ends(context: &Context<'_>, space: Space) -> Result<Reply, Error> {

@@ -3,6 +3,7 @@
 
 mod attempts;
 mod batching;
+mod caching;
 mod cleanup;
 mod consumers;
 mod costs;

@@ -42,7 +42,7 @@ pub fn apply(
         AppendCheck::New(new) => new,
     };
     let reply = perform(machine, context.reborrow(), append, new);
-    machine.put(partition, context.batch);
+    machine.put_at_flush(partition);
     Ok(Reply::Appended(reply))
 }
 

@@ -1,7 +1,5 @@
 //! Creates a partition.
 
-use std::sync::Arc;
-
 use kontiki_storage::id::{PartitionId, TopicId};
 
 use super::{ApplyError, Context, feature_level};
@@ -57,8 +55,7 @@ pub(super) fn apply(
         queues.create(partition, machine.level(), context.batch);
     }
     let state = PartitionState::new(topic, settings.clone(), version, now_ms);
-    let kind = queue.clone().map(Arc::new).map_or(PartitionKind::Log, PartitionKind::Queue);
-    let state = PartitionState { kind, ..state };
+    let state = PartitionState { kind: PartitionKind::new(queue.clone()), ..state };
     machine.rows.insert(partition, Box::new(state));
     machine.put(partition, context.batch);
     context.effects.push(Effect::PartitionCreated { partition });

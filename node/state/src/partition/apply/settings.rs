@@ -1,7 +1,5 @@
 //! Applies a topic's changed settings to one of its partitions.
 
-use std::sync::Arc;
-
 use kontiki_storage::id::PartitionId;
 
 use super::{ApplyError, Context};
@@ -52,7 +50,7 @@ pub(super) fn apply(
     }
     state.settings = settings.clone();
     if let Some(queue) = queue {
-        state.kind = PartitionKind::Queue(Arc::new(queue.clone()));
+        state.kind = PartitionKind::new(Some(queue.clone()));
     }
     state.settings_version = settings_version;
     lookups::follow_settings(machine, queues, context.reborrow(), partition)?;

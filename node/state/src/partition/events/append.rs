@@ -137,7 +137,7 @@ pub fn perform(
     }
     let reply = append::perform(machine, context.reborrow(), &command.append, valid);
     machine.row_mut(partition).event_token = Some(command.token);
-    machine.put(partition, context.batch);
+    machine.put_at_flush(partition);
     // A truncation can lie ahead of a stream's end, and then hides new events.
     let is_truncated =
         |it: &&EventEntry| it.revision < command.streams[it.stream].row.truncate_before;

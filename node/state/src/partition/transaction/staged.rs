@@ -98,6 +98,6 @@ pub fn commit_produce(
         state.and_then(|state| ValidAppend::staged(state, &append.header, payload, timestamp_ms));
     let Some(new) = new else { return Ok(None) };
     let reply = append::perform(partitions, context.reborrow(), append, new);
-    partitions.put(append.partition, context.batch);
+    partitions.put_at_flush(append.partition);
     Ok(Some(reply))
 }

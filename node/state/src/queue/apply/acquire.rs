@@ -164,10 +164,11 @@ fn next_deliverable(
         };
         let Some(mut next) = found else { return Ok(None) };
         if !(current.base..current.to).contains(&next.offset) {
-            let batch = update.batch(next.offset)?;
+            let batch = update.batch(next.offset)?.clone();
             current.base = batch.base_offset;
             current.to = batch.next_offset();
             current.append_time_ms = batch.row.append_time;
+            update.ctx.pending.cache.put_batch(update.ctx.id, batch);
         }
         next.base = Some(current.base);
         if !update.ctx.is_legacy() {

@@ -35,7 +35,7 @@ impl Queues {
         let current = period_of(now_ms);
         for period in current.saturating_sub(1)..=current {
             let row_key = keys.published(period, id);
-            let Some(row) = self.pending.0.get(context.view, context.batch, &row_key)? else {
+            let Some(row) = self.pending.index.get(context.view, context.batch, &row_key)? else {
                 continue;
             };
             let (offset, time_ms): IdRow = codec::decode(VERSION, &row).map_err(|error| {
@@ -58,7 +58,7 @@ impl Queues {
         let Context { view, batch, stamp, .. } = context;
         let (keys, period) = (IndexKeys { space: self.space, partition }, period_of(stamp.time_ms));
         let current = keys.published_in(period..period + 1);
-        if period > 1 && self.pending.0.scan(view, batch, current, 1)?.is_empty() {
+        if period > 1 && self.pending.index.scan(view, batch, current, 1)?.is_empty() {
             self.clear(view, batch, keys.published_in(0..period - 1))?;
         }
         for (id, offset) in ids {

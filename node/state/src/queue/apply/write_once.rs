@@ -64,10 +64,15 @@ pub(super) fn apply(
     machine.partitions.live(partition)?;
     let space = machine.partitions.space();
     let row_key = keys::row(space, partition, node, process);
-    let last = machine.queues.pending.0.get(context.view, context.batch, &row_key)?;
-    let last = last.map(|row| decode(space, &row)).transpose()?;
-    let rank = last.as_ref().map(|last| last.rank);
-    let known = last.map(WriterRow::into_results).unwrap_or_default();
+    let pending = &mut machine.queues.pending;
+    let (mut rank, mut known) = (pending.cache.rank_if_new(command), Earlier::new());
+    if rank.is_none()
+        && let Some(row) = pending.index.get(context.view, context.batch, &row_key)?
+    {
+        let last = decode(space, &row)?;
+        rank = Some(last.rank);
+        known = last.into_results();
+    }
     if let Some(&(newest, _)) = known.last().filter(|(newest, _)| *newest >= sequence)
         && !mutant::is(Mutant::AmqpRepeatStoredAgain)
     {
@@ -84,6 +89,7 @@ pub(super) fn apply(
     }
     let row = WriterRow { sequence, rank, results, earlier };
     context.batch.put(Family::State, row_key, codec::encode(VERSION, &row));
+    machine.queues.pending.cache.put_writer(command, rank);
     Ok(Reply::Written(row.results))
 }
 
@@ -110,7 +116,8 @@ fn admit_process(
 ) -> Result<u64, Error> {
     let space = machine.partitions.space();
     let range = keys::of_node(space, command.partition, command.node);
-    let rows = machine.queues.pending.0.scan(context.view, context.batch, range, PROCESSES_KEPT)?;
+    let rows =
+        machine.queues.pending.index.scan(context.view, context.batch, range, PROCESSES_KEPT)?;
     let ranked = rows.into_iter().map(|(row_key, row)| Ok((decode(space, &row)?.rank, row_key)));
     let ranked: Vec<_> = ranked.collect::<Result<_, Error>>()?;
     if let Some((_, oldest)) = ranked.iter().min().filter(|_| ranked.len() == PROCESSES_KEPT) {

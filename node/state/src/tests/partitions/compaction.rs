@@ -40,12 +40,12 @@ impl Shard {
     }
 
     fn compact(&mut self, command: Command, payloads: &[PayloadRef]) -> bool {
-        let ops = self.batch.ops().len();
+        let ops = self.changes();
         let outcome = self.apply(command, payloads);
         let Ok(shard::Reply::Partition(Reply::Compacted { applied })) = outcome else {
             panic!("{outcome:?}")
         };
-        assert_eq!(applied, self.batch.ops().len() > ops, "only an applied command writes");
+        assert_eq!(applied, self.changes() > ops, "only an applied command writes");
         applied
     }
 

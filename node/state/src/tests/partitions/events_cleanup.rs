@@ -17,12 +17,12 @@ use crate::tests::Shard;
 impl Store {
     /// Applies a cleanup. Returns whether it took effect.
     fn clean(&mut self, command: CleanEvents) -> bool {
-        let (payload, ops) = (self.payload(), self.shard.batch.ops().len());
+        let (payload, ops) = (self.payload(), self.shard.changes());
         let outcome = self.shard.apply(Command::CleanEvents(command), &[payload]);
         let Ok(shard::Reply::Partition(Reply::Compacted { applied })) = outcome else {
             panic!("{outcome:?}")
         };
-        assert_eq!(applied, self.shard.batch.ops().len() > ops, "only an applied command writes");
+        assert_eq!(applied, self.shard.changes() > ops, "only an applied command writes");
         applied
     }
 

@@ -124,7 +124,7 @@ fn only_plain_batches_for_topics_can_be_staged() {
     ] {
         assert_eq!(check(&mut shard, append), Some(code), "{append:?}");
     }
-    assert!(shard.batch.is_empty());
+    assert!(shard.is_unchanged());
 }
 
 #[test]

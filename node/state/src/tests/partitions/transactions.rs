@@ -171,7 +171,7 @@ fn opening_is_idempotent_and_limited() {
         assert_eq!(open_as(&mut shard, number, partition, producer).unwrap_err().code(), code);
     }
     assert_eq!(open_as(&mut shard, 5, QUEUE, (5, 0)), Err(Rejection::IsAQueue(QUEUE)));
-    assert!(shard.batch.is_empty());
+    assert!(shard.is_unchanged());
 
     let mut old = Shard::new(1);
     old.line("create 1");
@@ -350,7 +350,7 @@ fn deleting_a_partition_removes_its_transactions_and_ranges() {
     assert_eq!(shard.line("delete 1 limit=1"), "PartitionDeleted { remaining: 7 }");
     shard.reload();
     close(&mut shard, 5, Decision::Abort);
-    assert!(shard.batch.is_empty());
+    assert!(shard.is_unchanged());
     assert_eq!(shard.line("delete 1"), "PartitionDeleted { remaining: 0 }");
     assert_eq!((aborted(&mut shard, 0, 9), shard.log().transactions), (vec![], None));
 }

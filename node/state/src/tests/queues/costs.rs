@@ -9,7 +9,7 @@ const DELAY_MS: i64 = 1_000;
 
 impl Fixture {
     /// Runs `work`. Returns how many storage reads it made, and how many tombstones they skipped.
-    fn count_reads(&mut self, work: impl FnOnce(&mut Self)) -> (usize, usize) {
+    pub(super) fn count_reads(&mut self, work: impl FnOnce(&mut Self)) -> (usize, usize) {
         self.shard.write();
         let rows = &self.shard.rows;
         let before = (rows.reads.load(Relaxed), rows.tombstones_skipped.load(Relaxed));

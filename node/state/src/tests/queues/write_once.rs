@@ -11,7 +11,7 @@ use crate::tests::frozen::{compare, hex};
 impl Fixture {
     /// Writes batches with these message counts. Returns each one's offset; `None` if it is
     /// rejected.
-    fn write_once(
+    pub(super) fn write_once(
         &mut self,
         process: u8,
         sequence: u64,

@@ -35,7 +35,7 @@ fn a_shard_below_the_feature_level_rejects_transactions() {
     let command = Command { steps: vec![execute(id(1), vec![key("k")])] };
     let rejection = Refused::FeatureLevelTooLow(ShardId(1));
     assert_eq!(shard.apply(command.clone(), &[]), Err(rejection.into()));
-    assert!(shard.batch.is_empty());
+    assert!(shard.is_unchanged());
     let level = FeatureLevel::TRANSACTIONS;
     shard.apply(partition::Command::RaiseLevel { level }, &[]).unwrap();
     assert!(shard.apply(command.clone(), &[]).is_ok(), "a shard needs no partition");
@@ -62,8 +62,7 @@ fn execute_without_a_key_reads_and_writes_no_row_of_its_own() {
     assert_eq!(reads(&mut plain), reads(&mut unit));
     plain.enqueue(QUEUE).unwrap();
     unit.ok(execute(id(1), vec![send(BYTES)]));
-    // The queue's row is also written when capacity is reserved and freed.
-    assert!(unit.shard.batch.ops().len() <= plain.shard.batch.ops().len() + 2);
+    assert_eq!(unit.shard.changes(), plain.shard.changes());
     assert_eq!(reads(&mut plain), reads(&mut unit));
     assert_eq!(unit.shard.rows.all(), plain.shard.rows.all());
 }
