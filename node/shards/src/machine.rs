@@ -44,6 +44,16 @@ pub trait QueueEvents: Send + Sync {
         time_ms: i64,
     );
 
+    /// Called when the changes of the queues `ids` are stored, after
+    /// [`consumers_changed`](Self::consumers_changed). `machine` then equals the shard's rows.
+    fn queues_written(
+        &self,
+        _shard: ShardId,
+        _machine: &ShardMachine,
+        _ids: &BTreeSet<PartitionId>,
+    ) {
+    }
+
     /// Called when consumers have changed, each given by its queue and key. The key 0 stands for a
     /// queue that was closed or deleted.
     fn consumers_changed(&self, shard: ShardId, queues: &Queues, changed: &[(PartitionId, u64)]);
@@ -275,10 +285,17 @@ impl Machine for PartitionsReplica {
                 &std::mem::take(&mut self.changed_consumers),
             );
         }
-        if !self.changed_queues.is_empty() {
-            let queues = self.machine.as_ref().and_then(ShardMachine::queues);
+        if !self.changed_queues.is_empty()
+            && let Some(machine) = &self.machine
+        {
             let changed = std::mem::take(&mut self.changed_queues);
-            self.queues.queues_changed(self.shard, queues, changed, self.queues_changed_ms);
+            self.queues.queues_written(self.shard, machine, &changed);
+            self.queues.queues_changed(
+                self.shard,
+                machine.queues(),
+                changed,
+                self.queues_changed_ms,
+            );
         }
         while let Some(partition) = self.changed.pop_first() {
             self.hub.changed(partition);

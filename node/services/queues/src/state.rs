@@ -10,6 +10,7 @@ use kontiki_shards::{Error, NameFilter, Node, PartitionLocation, QueueEvents};
 use kontiki_state::catalog::access::Access;
 use kontiki_state::catalog::{Routes, RoutingChange};
 use kontiki_state::queue::{self, ConsumerWakeup, QueueSettings};
+use kontiki_state::shard::ShardMachine;
 use kontiki_storage::id::{NodeId, PartitionId, ShardId, TopicId};
 use kontiki_topics::Topics;
 use tokio::sync::watch;
@@ -122,7 +123,13 @@ impl QueueEvents for Events {
         let states = ids.iter().map(|id| (*id, queues.and_then(|queues| queues.get(*id))));
         self.trends.update(shard, time_ms, states);
         let due = |id| (id, queues.map(|queues| PendingWork::of(queues, id)).unwrap_or_default());
-        self.timers.update(shard, ids.into_iter().map(due));
+        self.timers.update(shard, time_ms, ids.into_iter().map(due));
+    }
+
+    fn queues_written(&self, shard: ShardId, machine: &ShardMachine, ids: &BTreeSet<PartitionId>) {
+        for id in ids {
+            self.dispatchers.publish(shard, machine, *id);
+        }
     }
 
     fn queue_moved(&self, shard: ShardId, queue: PartitionId) {

@@ -5,10 +5,12 @@
 //! it is held. A node allows at most `broker.fetch.waiting_max` long polls; receives without a wait
 //! time have only a limit per queue.
 
+mod snapshot;
 mod task;
 
 use std::collections::HashMap;
 use std::future::poll_fn;
+use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use kontiki_raft::{Applied, ProposeError, Sequence, Shard, Timing};
@@ -17,11 +19,12 @@ use kontiki_shards::standing::Credit;
 use kontiki_shards::{Error, Node};
 use kontiki_state::partition::read as partitions;
 use kontiki_state::queue::{Command, ConsumerWakeup, Grant, Reply};
-use kontiki_state::shard::{self, decode_outcome};
-use kontiki_storage::id::PartitionId;
+use kontiki_state::shard::{self, ShardMachine, decode_outcome};
+use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::sync::Notify;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, Sleep, sleep_until, timeout_at};
 
+use self::snapshot::Snapshot;
 use super::leased::LeaseGuard;
 use super::scheduler::{LeaseCommand, LeaseOutcome, ReceiveParams, Scheduler};
 use crate::consumers::ConsumerTracker;
@@ -43,6 +46,24 @@ impl Dispatchers {
 
     pub(crate) fn get(&self, queue: PartitionId) -> Option<Arc<Dispatcher>> {
         self.lock().get(&queue).cloned()
+    }
+
+    /// Gives a queue's state to its dispatcher, if any. `machine` must equal the stored rows.
+    pub(crate) fn publish(&self, shard: ShardId, machine: &ShardMachine, queue: PartitionId) {
+        let Some(dispatcher) = self.get(queue).filter(|it| it.replica.id() == shard) else {
+            return;
+        };
+        let snapshot = Snapshot::of(machine, queue).map(Arc::new);
+        let is_empty = snapshot.as_ref().is_some_and(|it| it.state.counts().available == 0);
+        // A panic of the task must not stop the replica.
+        let Ok(mut state) = dispatcher.state.lock() else { return };
+        state.published = snapshot;
+        // Without messages to lease, the step can wait for the result of a command in flight.
+        let can_wait = is_empty && state.scheduler.is_leasing();
+        drop(state);
+        if !can_wait {
+            dispatcher.wake.notify_one();
+        }
     }
 
     /// Call it right after submitting a command that may make messages available.
@@ -73,6 +94,8 @@ pub(crate) struct State {
     pub(crate) scheduler: Scheduler,
     /// The revision of the queue's stored consumers in which all receiving ones were attached.
     checked_revision: Option<u64>,
+    /// The queue after its last stored change. Without it, the task reads the rows.
+    published: Option<Arc<Snapshot>>,
 }
 
 impl Dispatcher {
@@ -161,14 +184,13 @@ impl Queues {
                 let id = state.scheduler.admit(params.clone(), Instant::now());
                 drop(state);
                 dispatcher.wake.notify_one();
-                let (node, until) =
-                    (Arc::clone(&self.node), (!params.wanted.polls).then_some(until));
+                let timeout = (!params.wanted.polls).then(|| Box::pin(sleep_until(until)));
                 return Ok(PendingReceive {
-                    node,
+                    node: Arc::clone(&self.node),
                     dispatcher,
                     id,
                     params,
-                    until,
+                    timeout,
                     gives_up_at,
                     refills: 0,
                 });
@@ -219,8 +241,8 @@ pub(crate) struct PendingReceive {
     dispatcher: Arc<Dispatcher>,
     id: u64,
     params: ReceiveParams,
-    /// `None` once it has timed out.
-    until: Option<Instant>,
+    /// One timer for all deliveries. `None` once it has timed out.
+    timeout: Option<Pin<Box<Sleep>>>,
     gives_up_at: Option<Instant>,
     refills: u64,
 }
@@ -234,11 +256,15 @@ impl PendingReceive {
             let leases = scheduler.poll_leases(id, context.waker());
             leases.map(|grants| (grants, scheduler.take_link_turns(id)))
         });
-        let mut early = match self.until {
-            Some(until) if Instant::now() < until => timeout_at(until, &mut leases).await.ok(),
+        let mut early = match &mut self.timeout {
+            Some(timeout) if Instant::now() < timeout.deadline() => tokio::select! {
+                biased;
+                result = &mut leases => Some(result),
+                () = timeout.as_mut() => None,
+            },
             Some(_) | None => None,
         };
-        if early.is_none() && self.until.take().is_some() {
+        if early.is_none() && self.timeout.take().is_some() {
             dispatcher.lock().scheduler.expire(id);
             dispatcher.wake.notify_one();
         }

@@ -12,6 +12,10 @@ use kontiki_state::queue::{QueueState, Queues};
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::sync::Notify;
 
+/// A timer that is due later than this, in milliseconds, does not wake the task for ticks, which
+/// checks much more often. Otherwise each lease of an idle queue would wake it on every replica.
+const WAKE_WITHIN_MS: i64 = 10_000;
+
 /// One queue's pending background work.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct PendingWork {
@@ -105,10 +109,11 @@ impl QueueTimers {
         self.redrive_started.notify_one();
     }
 
-    /// Refreshes the pending background work of those queues of a shard that changed.
+    /// Refreshes the pending background work of those queues of a shard that changed at `time_ms`.
     pub(crate) fn update(
         &self,
         shard: ShardId,
+        time_ms: i64,
         queues: impl Iterator<Item = (PartitionId, PendingWork)>,
     ) {
         let mut queues = queues.peekable();
@@ -123,11 +128,9 @@ impl QueueTimers {
         for (queue, due) in queues {
             moving |= timers.update(queue, due);
         }
-        let earlier = match (before, timers.ticks.first()) {
-            (Some(before), Some((now, _))) => *now < before,
-            (None, Some(_)) => true,
-            (_, None) => false,
-        };
+        let earlier = timers.ticks.first().is_some_and(|(at, _)| {
+            before.is_none_or(|before| *at < before) && at.saturating_sub(time_ms) < WAKE_WITHIN_MS
+        });
         let begun = timers.redriving.len() > redriving;
         drop(shards);
         if earlier {
@@ -204,7 +207,7 @@ impl QueueTimers {
         self.redrive_started.notified().await;
     }
 
-    /// Waits until the earliest queue timer of some shard becomes due sooner than before.
+    /// Waits until the earliest queue timer of some shard becomes due soon, and sooner than before.
     pub(crate) async fn tick_advanced(&self) {
         self.tick_advanced.notified().await;
     }
@@ -217,6 +220,8 @@ impl QueueTimers {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt as _;
+
     use super::*;
 
     const SHARD: ShardId = ShardId(1);
@@ -226,10 +231,20 @@ mod tests {
     }
 
     #[test]
+    fn only_a_timer_that_is_due_soon_wakes_the_task() {
+        let timers = QueueTimers::default();
+        let wakes = |at: i64| {
+            timers.update(SHARD, 1_000, [(PartitionId(1), tick(at))].into_iter());
+            timers.tick_advanced().now_or_never().is_some()
+        };
+        assert_eq!([31_000, 1_200, 1_300, 1_100].map(wakes), [false, true, false, true]);
+    }
+
+    #[test]
     fn outboxes_are_served_round_robin() {
         let timers = QueueTimers::default();
         let moving = PendingWork { moving: true, ..PendingWork::default() };
-        timers.update(SHARD, (1..=5).map(|queue| (PartitionId(queue), moving)));
+        timers.update(SHARD, 0, (1..=5).map(|queue| (PartitionId(queue), moving)));
         let after = |last| timers.moving(SHARD, PartitionId(last), 3, |queue| queue.0 != 5);
         assert_eq!(after(0), [1, 2, 3].map(PartitionId));
         assert_eq!(after(3), [4, 1, 2].map(PartitionId));
@@ -239,13 +254,14 @@ mod tests {
     fn earliest_ticks_come_first_and_updates_replace_entries() {
         let dues = QueueTimers::default();
         let (one, two) = (PartitionId(1), PartitionId(2));
-        dues.update(SHARD, [(one, tick(50)), (two, tick(20))].into_iter());
+        dues.update(SHARD, 0, [(one, tick(50)), (two, tick(20))].into_iter());
         assert_eq!(dues.due(SHARD, 19, 9), (vec![], Some(20)));
         assert_eq!(dues.due(SHARD, 20, 9), (vec![two], Some(50)));
-        dues.update(SHARD, [(two, tick(60))].into_iter());
+        dues.update(SHARD, 0, [(two, tick(60))].into_iter());
         assert_eq!(dues.due(SHARD, 60, 9), (vec![one, two], None));
         dues.update(
             SHARD,
+            0,
             [(one, PendingWork { moving: true, ..PendingWork::default() })].into_iter(),
         );
         let parked = PendingWork { parked: true, ..PendingWork::default() };
@@ -262,10 +278,11 @@ mod tests {
         assert_eq!(dues.moving(SHARD, none, 9, |queue| *queue != one), vec![]);
         dues.update(
             SHARD,
+            0,
             [(two, PendingWork { redriving: true, ..PendingWork::default() })].into_iter(),
         );
         assert_eq!(dues.redriving(SHARD, 9, |_| true), vec![two]);
-        dues.update(SHARD, [(two, tick(60))].into_iter());
+        dues.update(SHARD, 0, [(two, tick(60))].into_iter());
         assert_eq!(dues.redriving(SHARD, 9, |_| true), vec![]);
         dues.replace(SHARD, std::iter::empty());
         assert_eq!((dues.due(SHARD, 60, 9), moving()), ((vec![], None), vec![]));

@@ -1,4 +1,4 @@
-//! The task of a dispatcher. After each event, it reads the queue and runs the scheduler.
+//! The task of a dispatcher. After each event, it runs the scheduler with the queue's state.
 
 use std::collections::BTreeSet;
 use std::ops::ControlFlow::{self, Break, Continue};
@@ -8,10 +8,11 @@ use std::time::Duration;
 
 use kontiki_shards::{Code, Error, Kind};
 use kontiki_state::partition::read as partitions;
-use kontiki_state::queue::{Command, Demand, QueueSettings, QueueState, read as rows};
+use kontiki_state::queue::{Command, Demand, read as rows};
 use kontiki_state::{Rejection, shard};
 use tokio::time::{Instant, sleep_until};
 
+use super::snapshot::Snapshot;
 use super::{Dispatcher, State};
 use crate::consumers::DeliveryPlan;
 use crate::consumers::detached_error;
@@ -39,22 +40,15 @@ struct Task {
     started_at: Instant,
     fallback_at: Instant,
     /// The queue's last state, and the number of its changes.
-    state: Option<QueueState>,
+    last: Option<Arc<Snapshot>>,
     version: u64,
-}
-
-struct Snapshot {
-    settings: Arc<QueueSettings>,
-    state: QueueState,
-    /// Bytes of the queue's stored batches, which may include settled messages.
-    bytes: u64,
 }
 
 pub(super) async fn run(queues: Arc<Queues>, dispatcher: Arc<Dispatcher>) {
     let (node, shared, now) = (Arc::clone(&queues.node), Arc::clone(&dispatcher), Instant::now());
     let (watch, mut role) = (node.hub.watch(vec![shared.queue]), shared.replica.watch());
     let mut task =
-        Task { queues, dispatcher, started_at: now, fallback_at: now, state: None, version: 0 };
+        Task { queues, dispatcher, started_at: now, fallback_at: now, last: None, version: 0 };
     let (mut timer, mut stopped) = (pin!(sleep_until(now)), pin!(node.stopped()));
     let mut is_stopped = false;
     loop {
@@ -65,10 +59,12 @@ pub(super) async fn run(queues: Arc<Queues>, dispatcher: Arc<Dispatcher>) {
         if timer.is_elapsed() || wake_at < timer.deadline() {
             timer.as_mut().reset(wake_at);
         }
+        // The creation of the queue and a restore publish no state.
+        let reads_rows = shared.lock().published.is_none();
         tokio::select! {
             biased;
             () = shared.wake.notified() => {}
-            () = watch.changed() => {}
+            () = watch.changed(), if reads_rows => {}
             Ok(()) = role.changed() => {}
             () = &mut stopped, if !is_stopped => is_stopped = true,
             () = &mut timer => {}
@@ -112,20 +108,25 @@ impl Task {
             dispatcher.lock().scheduler.pause(Some(&Error::no_quorum(&missing)));
             return Continue(now + POLL_INTERVAL);
         }
-        let before = dispatcher.lock().scheduler.progress();
-        let snapshot = match self.read_queue() {
+        let is_fallback = self.fallback_at <= now;
+        let (before, published) = {
+            let mut state = dispatcher.lock();
+            state.published.take_if(|_| is_fallback);
+            (state.scheduler.progress(), state.published.clone())
+        };
+        let snapshot = match published.map_or_else(|| self.read_queue(), |it| Ok(Some(it))) {
             Ok(Some(snapshot)) => snapshot,
             Ok(None) => return Continue(now + POLL_INTERVAL),
             Err(error) => return self.close(&error),
         };
         let plan = self.plan(&snapshot);
         self.report_demand(&plan, &snapshot).await;
-        let (plan_recheck_at, is_fallback) = (plan.recheck_at, self.fallback_at <= now);
+        let plan_recheck_at = plan.recheck_at;
         if is_fallback {
             let steps = 1 + self.queues.dispatchers.lock().len() / DISPATCHERS_PER_STEP;
             self.fallback_at = now + FALLBACK_POLL * u32::try_from(steps).unwrap_or(u32::MAX);
         }
-        let (observation, now) = (self.observation(snapshot, plan), Instant::now());
+        let (observation, now) = (self.observation(&snapshot, plan), Instant::now());
         let mut state = dispatcher.lock();
         if is_fallback {
             state.scheduler.retry();
@@ -164,18 +165,21 @@ impl Task {
     }
 
     /// Reads the queue's state and settings. `None`: the shard has not created the queue yet.
-    fn read_queue(&self) -> Result<Option<Snapshot>, Error> {
+    fn read_queue(&self) -> Result<Option<Arc<Snapshot>>, Error> {
         let (queue, (view, space)) = (self.dispatcher.queue, self.dispatcher.replica.view());
         match partitions::partition(view.as_ref(), space, queue)? {
             Some(partition) if partition.is_moving() => Err(Error::moved()),
             Some(partition) => {
-                let settings =
-                    partition.kind.queue().cloned().ok_or(Rejection::NotAQueue(queue))?;
+                if !partition.kind.is_queue() {
+                    return Err(Rejection::NotAQueue(queue).into());
+                }
                 if !partition.is_live() {
                     return Err(queue_deleted());
                 }
                 let state = rows::queue(view.as_ref(), space, queue)?;
-                Ok(state.map(|state| Snapshot { settings, state, bytes: partition.bytes }))
+                let consumer =
+                    |key| rows::consumer(view.as_ref(), space, queue, key).ok().flatten();
+                Ok(state.and_then(|it| Snapshot::new(&partition, it, consumer)).map(Arc::new))
             }
             None if self.queues.node.catalog.read(|it| it.partition(queue).is_none()) => {
                 Err(queue_deleted())
@@ -190,8 +194,8 @@ impl Task {
     }
 
     /// Ends the receives of consumers that have left, and decides which others may be served.
-    fn plan(&self, Snapshot { settings, state: queue, .. }: &Snapshot) -> DeliveryPlan {
-        let Dispatcher { replica, queue: id, consumers, term, .. } = &*self.dispatcher;
+    fn plan(&self, Snapshot { settings, state: queue, active, .. }: &Snapshot) -> DeliveryPlan {
+        let Dispatcher { consumers, term, .. } = &*self.dispatcher;
         self.fail_detached(queue.consumers.revision);
         let (mut registry, now) = (consumers.lock_term(*term), Instant::now());
         registry.observe(now, queue);
@@ -206,12 +210,9 @@ impl Task {
         }
         let mut plan = registry.plan(now, &queue.totals);
         drop(registry);
-        let (view, space) = replica.view();
         // This only avoids useless commands: `apply` decides which consumer is active.
-        if let Some(key) = queue.consumers.active.filter(|_| settings.single_active_consumer)
-            && let Ok(Some(active)) = rows::consumer(view.as_ref(), space, *id, key)
-        {
-            (plan.only, plan.or_above) = (Some(active.id.into()), Some(active.priority));
+        if let Some((id, priority)) = active {
+            (plan.only, plan.or_above) = (Some(Arc::clone(id)), Some(*priority));
         }
         plan
     }
@@ -271,20 +272,20 @@ impl Task {
         }
     }
 
-    fn observation(&mut self, snapshot: Snapshot, plan: DeliveryPlan) -> Observation {
-        let Snapshot { settings, state, bytes } = snapshot;
+    fn observation(&mut self, snapshot: &Arc<Snapshot>, plan: DeliveryPlan) -> Observation {
+        let Snapshot { settings, state, bytes, .. } = &**snapshot;
         let (counts, consumers, cursor) = (state.counts(), state.consumers, state.cursor.0);
         // Twice as many messages as fit in a response, by their average size.
         let response_bytes = self.queues.node.options.queues.receive_bytes_max as u64;
-        let fitting = 2 * response_bytes / (bytes / state.unsettled.max(1)).max(1);
+        let fitting = 2 * response_bytes / (*bytes / state.unsettled.max(1)).max(1);
         let reserve = match consumers.count {
             count @ 1.. => RESERVE_PER_CONSUMER * u64::from(count),
             0 => RESERVE_MAX,
         };
         let leases = (u64::from(settings.in_flight_max) / 2).saturating_sub(counts.leased);
         let message_bytes = state.bytes / state.unsettled.max(1);
-        self.version += u64::from(self.state.as_ref() != Some(&state));
-        self.state = Some(state);
+        self.version += u64::from(self.last.as_ref().is_none_or(|last| last.state != *state));
+        self.last = Some(Arc::clone(snapshot));
         Observation {
             available: counts.available,
             version: self.version,
