@@ -27,6 +27,7 @@ use crate::low_space;
 use crate::mark::DurabilityMark;
 use crate::options::Options;
 use crate::parity::ParityFiles;
+use crate::property;
 use crate::range_delete::SmallRanges;
 use crate::reclaim::{self, DeletedBytes, Reclaimer};
 use crate::recovery::{self, BackgroundSync};
@@ -40,6 +41,12 @@ use crate::wal_links;
 /// Disk space for the files that RocksDB creates on opening (MANIFEST, options and log), not
 /// counting data replayed from the WAL.
 const OPENING_BYTES: u64 = 1 << 20;
+
+/// The bytes that RocksDB's write batch adds to a key and a value, at most: a type, a column family
+/// and two lengths.
+const OP_OVERHEAD_BYTES: usize = 12;
+/// The bytes of a write batch's header and sync marker, rounded up.
+const BATCH_OVERHEAD_BYTES: usize = 64;
 
 /// The storage engine on RocksDB. The store closes when the engine and all its snapshots are
 /// dropped.
@@ -333,18 +340,25 @@ impl Store {
     }
 
     fn convert_batch(&self, batch: &WriteBatch) -> (rocksdb::WriteBatch, BatchDeletions) {
-        let mut changes = rocksdb::WriteBatch::default();
+        let overhead = batch.ops().len() * OP_OVERHEAD_BYTES + BATCH_OVERHEAD_BYTES;
+        let mut changes = rocksdb::WriteBatch::with_capacity_bytes(batch.bytes() + overhead);
+        // RocksDB's handles are found by name, so look them up once for all rows.
+        let (log, state) = (self.handle(Family::Log), self.handle(Family::State));
+        let handle_of = |family: Family| match family {
+            Family::Log => log,
+            Family::State => state,
+        };
         let (mut deleted, mut small) = (BatchDeletions::default(), SmallRanges::default());
         for (number, op) in batch.ops().iter().enumerate() {
             match op {
-                Op::Put { family, key, value } => changes.put_cf(self.handle(*family), key, value),
+                Op::Put { family, key, value } => changes.put_cf(handle_of(*family), key, value),
                 Op::Delete { family, key } => {
-                    changes.delete_cf(self.handle(*family), key);
+                    changes.delete_cf(handle_of(*family), key);
                     deleted.add(*family, reclaim::ROW_BYTES);
                 }
                 Op::DeleteRange { range, .. } if range.is_empty() => {}
                 Op::DeleteRange { family, range } => {
-                    let handle = self.handle(*family);
+                    let handle = handle_of(*family);
                     // Delete a Raft log range without listing its keys: such ranges are long, and
                     // reading them would delay other writes.
                     let keys = match family {
@@ -401,8 +415,7 @@ impl Store {
 
     /// Returns the sum of a numeric RocksDB property over both column families.
     pub fn property_sum(&self, name: &properties::PropName) -> u64 {
-        let value = |f| self.db.property_int_value_cf(self.handle(f), name).ok().flatten();
-        Family::ALL.into_iter().filter_map(value).sum()
+        property::sum(&self.db, &Family::ALL.map(Family::name), name).unwrap_or(0)
     }
 
     fn stats(&self) -> EngineStats {

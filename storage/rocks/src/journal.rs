@@ -71,6 +71,7 @@ pub struct Journal {
     /// the current pass. It starts at a random value, so that old client data in the file cannot
     /// pass for a journal record.
     lap: u64,
+    /// A buffer for the largest frame.
     frame: Vec<u8>,
 }
 
@@ -87,7 +88,8 @@ impl Journal {
         }
         file.sync_all()?;
         File::open(dir)?.sync_all()?;
-        Ok(Self { file, capacity, used: 0, dirty: 0, lap: rand::random(), frame: Vec::new() })
+        let frame = vec![0; FRAME_BYTES_MAX];
+        Ok(Self { file, capacity, used: 0, dirty: 0, lap: rand::random(), frame })
     }
 
     /// Marks the journal as in use, by writing and syncing [`TRAILER`] at the end of its file. Must
@@ -106,17 +108,17 @@ impl Journal {
     /// the previous copy ended, unless [`Self::rewind`] was called since.
     pub fn copy(&mut self, log: &File, from: Position, length: usize) -> io::Result<()> {
         assert!(length <= self.available(), "{length} bytes exceed the journal's free space");
-        let frame = &mut self.frame;
-        frame.clear();
-        frame.put_u32_le(0);
-        frame.put_u32_le(u32::try_from(length).expect("frame size is bounded"));
-        frame.put_u64_le(self.lap);
-        frame.put_u64_le(from.file);
-        frame.put_u64_le(from.offset);
         let end = HEADER + length;
         // Write whole blocks: for a partial block, the kernel may have to read it first.
-        frame.resize(end.next_multiple_of(BLOCK), 0);
+        let frame = &mut self.frame[..end.next_multiple_of(BLOCK)];
+        let mut header = &mut frame[4..HEADER];
+        header.put_u32_le(u32::try_from(length).expect("frame size is bounded"));
+        header.put_u64_le(self.lap);
+        header.put_u64_le(from.file);
+        header.put_u64_le(from.offset);
         log.read_exact_at(&mut frame[HEADER..end], from.offset)?;
+        // The buffer still holds earlier frames, whose rows may have been erased since.
+        frame[end..].fill(0);
         let crc = crc32c::crc32c(&frame[4..end]);
         frame[..4].copy_from_slice(&crc.to_le_bytes());
         self.file.write_all_at(frame, self.used as u64)?;

@@ -47,6 +47,7 @@ mod manifest;
 mod options;
 mod overlay;
 mod parity;
+mod property;
 mod range_delete;
 mod reclaim;
 mod recovery;

@@ -7,12 +7,13 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use kontiki_storage::{Error, Family};
-use rocksdb::DB;
 use rocksdb::properties::CURRENT_SUPER_VERSION_NUMBER;
+use rocksdb::{DB, DEFAULT_COLUMN_FAMILY_NAME};
 
 use crate::error::convert;
 use crate::inventory::Inventory;
 use crate::journal::{self, Journal, Position};
+use crate::property;
 
 /// The WAL is written back to disk in the background in chunks of this size. Larger chunks delay
 /// syncs: 256 KiB raised the p99 write latency by 40%.
@@ -166,11 +167,8 @@ fn current_file(
 /// Returns a counter that increases before RocksDB writes to a new WAL file. It counts memtable
 /// changes, because every new WAL file comes with a new memtable.
 fn version(db: &DB) -> Option<u64> {
-    let default_version = db.property_int_value(CURRENT_SUPER_VERSION_NUMBER).ok()?;
-    let family_version = |family: Family| {
-        db.property_int_value_cf(db.cf_handle(family.name())?, CURRENT_SUPER_VERSION_NUMBER).ok()?
-    };
-    Family::ALL.into_iter().map(family_version).chain([default_version]).sum()
+    let [first, second] = Family::ALL.map(Family::name);
+    property::sum(db, &[DEFAULT_COLUMN_FAMILY_NAME, first, second], CURRENT_SUPER_VERSION_NUMBER)
 }
 
 /// Lists the WAL files with their numbers.

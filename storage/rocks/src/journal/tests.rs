@@ -59,6 +59,14 @@ fn the_bytes_of_a_frame_are_frozen() {
 }
 
 #[test]
+fn a_frame_is_padded_with_zeros_after_a_longer_one() {
+    let mut fixture = JournalFixture::new();
+    fixture.copy(0..5_000);
+    fixture.copy(5_000..5_010);
+    assert!(fixture.stored()[2 * BLOCK + HEADER + 10..].iter().all(|byte| *byte == 0));
+}
+
+#[test]
 fn the_journal_fills_completely_and_never_grows() {
     let mut fixture = JournalFixture::new();
     let mut end = 10;
