@@ -109,7 +109,7 @@ pub use self::partition::{
     batches, is_aborted_key, is_producer_key, partition, partition_of, partitions, position,
     position_of, positions, producer, producer_of, producers,
 };
-use crate::engine::KeyRange;
+use crate::engine::{Family, KeyRange};
 use crate::error::Error;
 use crate::id::ShardId;
 
@@ -169,6 +169,15 @@ const ERASED: u8 = 71;
 
 /// Length of the [`Space`] prefix of a key, in bytes.
 const SPACE_BYTES: usize = 8;
+
+/// Returns the length of the prefix that all keys of one kind share within a shard, in bytes.
+#[must_use]
+pub fn kind_prefix_bytes(family: Family) -> usize {
+    match family {
+        Family::Log => size_of::<ShardId>() + 1,
+        Family::State => SPACE_BYTES + 1,
+    }
+}
 
 /// The key prefix of one copy of a shard's state. A snapshot is installed as a new copy, and the
 /// shard then switches to it atomically.

@@ -2,10 +2,11 @@
 
 use kontiki_encryption::Key;
 use kontiki_storage::Family;
-use rocksdb::statistics::StatsLevel;
+use kontiki_storage::key::kind_prefix_bytes;
+use librocksdb_sys as ffi;
 use rocksdb::{
-    BlockBasedIndexType, BlockBasedOptions, Cache, ColumnFamilyDescriptor, DBCompressionType,
-    DBRecoveryMode, InfoLogger, LogLevel, LruCacheOptions, WriteBufferManager,
+    AsRawPtr as _, BlockBasedIndexType, BlockBasedOptions, Cache, ColumnFamilyDescriptor,
+    DBCompressionType, DBRecoveryMode, InfoLogger, LogLevel, LruCacheOptions, WriteBufferManager,
 };
 
 use crate::options::Options;
@@ -49,9 +50,17 @@ pub fn database(options: &Options, key: Option<&Key>) -> rocksdb::Options {
     }));
     db.set_stats_dump_period_sec(0);
     db.set_stats_persist_period_sec(0);
-    db.enable_statistics();
-    db.set_statistics_level(StatsLevel::ExceptHistogramOrTimers);
+    enable_counters(&mut db);
     db
+}
+
+/// Enables RocksDB's counters, without its histograms and timers.
+#[expect(unsafe_code, reason = "the crate's `StatsLevel` is off by one, and keeps histograms")]
+fn enable_counters(db: &mut rocksdb::Options) {
+    db.enable_statistics();
+    let level = ffi::rocksdb_statistics_level_except_histogram_or_timers.cast_signed();
+    // SAFETY: the pointer is valid while `db` is borrowed.
+    unsafe { ffi::rocksdb_options_set_statistics_level(db.as_raw_ptr(), level) };
 }
 
 /// Creates the block cache shared by both column families. The cache is split into only a few
@@ -97,8 +106,14 @@ pub fn families(
 }
 
 fn family(family: Family, cache: &Cache) -> rocksdb::Options {
+    // A row is usually next to the previous one of its shard and kind, so the write buffer searches
+    // from there. A longer prefix would cost a hint of 250 bytes for each row with a random key.
+    let hints = format!(
+        "memtable_insert_with_hint_prefix_extractor=rocksdb.FixedPrefix.{}",
+        kind_prefix_bytes(family)
+    );
     let mut cf = rocksdb::Options::default()
-        .get_options_from_string(TOMBSTONE_LIMITS)
+        .get_options_from_string(format!("{TOMBSTONE_LIMITS};{hints}"))
         .expect("the pinned RocksDB version supports these options");
     let mut table = BlockBasedOptions::default();
     table.set_block_cache(cache);

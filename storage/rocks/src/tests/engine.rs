@@ -8,7 +8,11 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use kontiki_storage::conformance::test_key;
 use kontiki_storage::engine::{KeyRange, Order, ScanLimit};
+use kontiki_storage::id::ShardId;
+use kontiki_storage::key::{Space, raft_entry, restored};
 use kontiki_storage::{Engine, Error, Family, View, WriteBatch};
+use rocksdb::statistics::Histogram;
+use rocksdb::{PerfContext, PerfMetric};
 
 use crate::{Options, RocksEngine};
 
@@ -214,6 +218,36 @@ fn a_second_open_fails_without_touching_the_store() {
 fn validation_names_the_invalid_option() {
     let error = Options { open_files_max: 1, ..test_options() }.validate().unwrap_err();
     assert_eq!(error.field, "open_files_max");
+}
+
+#[test]
+fn rows_in_order_within_their_shard_are_inserted_without_a_search() {
+    const ROWS: u32 = 4_000;
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open_engine(dir.path(), test_options()).unwrap();
+    for family in Family::ALL {
+        let mut batch = WriteBatch::new();
+        for n in 0..ROWS {
+            let row_key = match family {
+                Family::Log => raft_entry(ShardId(n % 4), n.into()),
+                Family::State => restored(Space::first(ShardId(n % 4)), n.into()),
+            };
+            batch.put(family, row_key, "value");
+        }
+        let mut counters = PerfContext::default();
+        counters.reset();
+        engine.write(batch).unwrap();
+        let per_row = counters.metric(PerfMetric::UserKeyComparisonCount) / u64::from(ROWS);
+        assert!((1..8).contains(&per_row), "{family:?}: {per_row} comparisons per row");
+    }
+}
+
+#[test]
+fn writes_update_no_histogram() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open_engine(dir.path(), test_options()).unwrap();
+    put(&engine, 0);
+    assert_eq!(engine.store.db_options.get_histogram_data(Histogram::BytesPerWrite).count(), 0);
 }
 
 #[test]
