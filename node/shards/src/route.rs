@@ -39,6 +39,7 @@ pub use self::admission::Admission;
 use self::admission::Backlog;
 use self::connections::{Connection, Connections};
 use self::consume::ConsumeStreams;
+pub(crate) use self::consume::RemoteReceive;
 use self::link::Peers;
 use self::pipeline::Pipeline;
 pub use self::proposal::ProposalFuture;

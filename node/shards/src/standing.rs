@@ -5,7 +5,7 @@
 //! count against the read budget of the consumer's node.
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
@@ -15,6 +15,7 @@ use tokio::sync::{mpsc, watch};
 
 use crate::error::Error;
 use crate::outbox::Flow;
+use crate::route::RemoteReceive;
 
 /// Not a setting, because both nodes must agree on it.
 const WINDOW_BYTES: u64 = 2 << 20;
@@ -28,6 +29,10 @@ const INBOX_MAX: usize = (WINDOW_BYTES / DELIVERY_BYTES_MIN) as usize + 2;
 
 /// Counts the payloads that another node has sent against this node's memory.
 pub(crate) type Charge = Arc<dyn Fn(Vec<Bytes>) -> Result<Vec<Bytes>, Error> + Send + Sync>;
+
+/// The receive's last attempt on another node. The consumer passes its credit directly to that
+/// node's stream, so that the receive's task is not woken.
+type Remote = Arc<Mutex<Option<RemoteReceive>>>;
 
 /// An entry of an [`Inbox`].
 #[derive(Debug)]
@@ -49,6 +54,7 @@ fn size_of(response: &Bytes, payloads: &[Bytes]) -> u64 {
 #[derive(Debug)]
 pub struct Inbox {
     credit: watch::Sender<Credit>,
+    remote: Remote,
     /// Boxed, because a channel allocates room for many.
     events: mpsc::Receiver<Box<InboxEvent>>,
     taken_bytes: u64,
@@ -58,8 +64,9 @@ impl Inbox {
     pub(crate) fn new(limit: u64, charge: Charge) -> (Self, DeliverySender) {
         let (credit, credits) = watch::channel(Credit { limit, ..Credit::default() });
         let (sender, events) = mpsc::channel(INBOX_MAX);
-        let sink = Sink::Inbox(sender, charge);
-        let inbox = Self { credit, events, taken_bytes: 0 };
+        let remote = Remote::default();
+        let sink = Sink::Inbox(sender, charge, Arc::clone(&remote));
+        let inbox = Self { credit, remote, events, taken_bytes: 0 };
         (inbox, DeliverySender { credits, sink, sent_bytes: 0 })
     }
 
@@ -71,7 +78,11 @@ impl Inbox {
 
     /// Replaces the credit.
     pub fn grant(&self, credit: Credit) {
-        self.credit.send_replace(Credit { taken_bytes: self.taken_bytes, ..credit });
+        let credit = Credit { taken_bytes: self.taken_bytes, ..credit };
+        self.credit.send_replace(credit);
+        if let Some(remote) = &*self.remote.lock().expect("nothing panics under this lock") {
+            remote.grant(credit);
+        }
     }
 
     /// Whether no event is waiting.
@@ -96,7 +107,7 @@ impl Inbox {
 
 #[derive(Clone)]
 enum Sink {
-    Inbox(mpsc::Sender<Box<InboxEvent>>, Charge),
+    Inbox(mpsc::Sender<Box<InboxEvent>>, Charge, Remote),
     Stream(u64, Flow),
 }
 
@@ -134,7 +145,7 @@ impl DeliverySender {
     pub async fn send(&mut self, response: Bytes, payloads: Vec<Bytes>) -> bool {
         self.sent_bytes += size_of(&response, &payloads);
         match &self.sink {
-            Sink::Inbox(inbox, _) => {
+            Sink::Inbox(inbox, ..) => {
                 inbox.send(Box::new(InboxEvent::Delivery(response, payloads))).await.is_ok()
             }
             Sink::Stream(id, flow) => {
@@ -143,10 +154,21 @@ impl DeliverySender {
         }
     }
 
+    /// Passes every credit after the last result of [`Self::credit`] to another node.
+    pub(crate) fn forward_credit(&mut self, receive: RemoteReceive) {
+        let Sink::Inbox(_, _, remote) = &self.sink else { return };
+        let mut remote = remote.lock().expect("nothing panics under this lock");
+        if self.credits.has_changed().unwrap_or(false) {
+            let credit = *self.credits.borrow_and_update();
+            receive.grant(credit);
+        }
+        *remote = Some(receive);
+    }
+
     /// Passes another node's delivery to the inbox. It never waits, because that would block other
     /// consumers. Returns false if the delivery was dropped.
     pub(crate) fn forward(&self, delivery: ReadResponse) -> bool {
-        let Sink::Inbox(inbox, charge) = &self.sink else { return false };
+        let Sink::Inbox(inbox, charge, _) = &self.sink else { return false };
         let (is_charged, event) = match charge(delivery.payloads) {
             Ok(payloads) => (true, InboxEvent::Delivery(delivery.response, payloads)),
             Err(error) => (false, InboxEvent::Dropped(error)),
@@ -156,7 +178,7 @@ impl DeliverySender {
 
     /// Runs the read of a local consumer until it ends or the inbox is dropped.
     pub(crate) async fn report<T>(self, read: impl Future<Output = Result<T, Error>>) {
-        let Sink::Inbox(inbox, _) = &self.sink else { return };
+        let Sink::Inbox(inbox, ..) = &self.sink else { return };
         let result = tokio::select! {
             biased;
             () = inbox.closed() => return,

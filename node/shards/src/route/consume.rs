@@ -3,7 +3,7 @@
 //! [standing receive](crate::standing) waits to be sent, so a slow link builds up no backlog.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
@@ -93,6 +93,27 @@ struct PendingRead {
     fragments: Vec<u8>,
 }
 
+/// A standing receive in the stream to another node.
+#[derive(Debug)]
+pub(crate) struct RemoteReceive {
+    stream: Weak<ConsumeStream>,
+    id: u64,
+}
+
+impl RemoteReceive {
+    /// Sends a new credit, unless the receive has ended.
+    pub(crate) fn grant(&self, credit: Credit) {
+        let Some(stream) = self.stream.upgrade() else { return };
+        let (id, mut state) = (self.id, stream.lock());
+        if state.reads.contains_key(&id) {
+            let request = || ConsumeRequest { id, ..Default::default() };
+            state.unsent.entry(id).or_insert_with(request).credit = Some(credit);
+            drop(state);
+            stream.sender.wake();
+        }
+    }
+}
+
 /// Cancels a read.
 struct CancelGuard<'a> {
     stream: &'a ConsumeStream,
@@ -112,7 +133,7 @@ impl Drop for CancelGuard<'_> {
         // This node may have dropped a delivery, and a leader of 0.3.0 keeps a receive that has
         // ended until it is canceled.
         if is_pending || self.is_standing {
-            self.stream.send(self.id, None);
+            self.stream.cancel(self.id);
         }
     }
 }
@@ -124,11 +145,11 @@ impl ConsumeStream {
 
     /// Runs a read, and returns its result. With `deliveries`, it is a standing receive.
     pub(super) async fn read(
-        &self,
+        self: &Arc<Self>,
         read: ReadRequest,
         mut deliveries: Option<DeliverySender>,
     ) -> Result<ReadResponse, Status> {
-        let (responder, mut result) = oneshot::channel();
+        let (responder, result) = oneshot::channel();
         let id = {
             let mut state = self.lock();
             state.failure.clone().map_or(Ok(()), Err)?;
@@ -140,29 +161,19 @@ impl ConsumeStream {
             id
         };
         let _guard = CancelGuard { stream: self, id, is_standing: deliveries.is_some() };
-        self.sender.wake();
-        loop {
-            let changed = async {
-                let deliveries = deliveries.as_mut()?;
-                deliveries.credit_changed().await.then(|| deliveries.credit())
-            };
-            tokio::select! {
-                biased;
-                result = &mut result => {
-                    let dropped = || Status::aborted("a delivery was dropped");
-                    return result.map_err(|_| self.lock().failure.clone().unwrap_or_else(dropped));
-                }
-                Some(credit) = changed => self.send(id, Some(credit)),
-            }
+        if let Some(deliveries) = &mut deliveries {
+            deliveries.forward_credit(RemoteReceive { stream: Arc::downgrade(self), id });
         }
+        self.sender.wake();
+        let dropped = || Status::aborted("a delivery was dropped");
+        result.await.map_err(|_| self.lock().failure.clone().unwrap_or_else(dropped))
     }
 
-    fn send(&self, id: u64, credit: Option<Credit>) {
+    fn cancel(&self, id: u64) {
         let mut state = self.lock();
-        let read = state.unsent.remove(&id).and_then(|unsent| unsent.read);
         // The leader need not learn of a read that is canceled before it was sent.
-        if credit.is_some() || read.is_none() {
-            state.unsent.insert(id, ConsumeRequest { id, read, credit, receipts: 0 });
+        if state.unsent.remove(&id).is_none_or(|unsent| unsent.read.is_none()) {
+            state.unsent.insert(id, ConsumeRequest { id, ..Default::default() });
         }
         drop(state);
         self.sender.wake();
@@ -232,5 +243,45 @@ impl ConsumeStream {
             state.reads.remove(&id);
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::task::Waker;
+
+    use futures_util::FutureExt as _;
+    use tonic::transport::Endpoint;
+
+    use super::*;
+    use crate::standing::Inbox;
+
+    /// Takes the unsent requests. Returns whether each starts a read, and its credit.
+    fn take_requests(stream: &ConsumeStream) -> Vec<(bool, Option<u64>)> {
+        let (context, mut taken) = (Context::from_waker(Waker::noop()), Vec::new());
+        while let Poll::Ready(Some(request)) = stream.poll_request(&context) {
+            taken.push((request.read.is_some(), request.credit.map(|credit| credit.limit)));
+        }
+        taken
+    }
+
+    #[tokio::test]
+    async fn the_latest_credit_is_sent_without_polling_the_receive_until_it_is_canceled() {
+        let channel = Endpoint::from_static("http://unused.invalid").connect_lazy();
+        let (address, is_misdirected, state, sender) = Default::default();
+        let connection = Arc::new(Connection { address, channel, is_misdirected });
+        let stream = Arc::new(ConsumeStream { connection, created: Instant::now(), state, sender });
+        let (inbox, deliveries) = Inbox::new(1, Arc::new(Ok));
+        let grant = |limit| inbox.grant(Credit { limit, ..Credit::default() });
+        let mut read = Box::pin(stream.read(ReadRequest::default(), Some(deliveries)));
+        assert!(read.as_mut().now_or_never().is_none());
+        grant(2);
+        assert_eq!(take_requests(&stream), [(true, Some(2))]);
+        grant(3);
+        grant(4);
+        assert_eq!(take_requests(&stream), [(false, Some(4))]);
+        drop(read);
+        grant(5);
+        assert_eq!(take_requests(&stream), [(false, None)]);
     }
 }
