@@ -386,8 +386,10 @@ pub(crate) async fn send_heartbeats(queues: &Arc<Queues>) {
 /// Returns the messages that consumers have not taken since the previous call.
 fn return_stalled(queues: &Arc<Queues>) {
     for consumer in queues.attachments.consumers() {
-        let is_stalled = consumer.credit().cancel_if_stalled();
-        if consumer.credit().has_unseen {
+        let mut credit = consumer.credit();
+        let (is_stalled, has_unseen) = (credit.cancel_if_stalled(), credit.has_unseen);
+        drop(credit);
+        if has_unseen {
             let returning = Arc::clone(queues).return_unseen(consumer, is_stalled);
             queues.node.spawn("unseen leases", returning);
         }
@@ -415,7 +417,8 @@ async fn send_heartbeat(queues: Arc<Queues>, shard: ShardId, consumers: Vec<Arc<
             state.is_in_doubt |= keys.as_ref().is_some_and(|keys| !keys.contains(&key));
         }
     }
-    let listed = listed.into_iter().flatten().map(|(queue, key)| (PartitionId(queue), key));
+    let Some(listed) = listed else { return };
+    let listed = listed.into_iter().map(|(queue, key)| (PartitionId(queue), key));
     let dropped = listed.filter(|(_, key)| !queues.attachments.contains(*key)).collect();
     detach_all(&queues, shard, None, dropped, DetachCause::Lost).await;
 }
