@@ -101,6 +101,13 @@ impl RaftNode {
         self.0.syncs.is_stalled()
     }
 
+    /// Waits until a write of the Raft logs is slow or the disk is stalled. Every stall begins so.
+    pub async fn wait_disk_delayed(&self) {
+        let mut delayed = self.0.syncs.watch_delayed();
+        // Cannot fail: `self` keeps the sender alive.
+        let _ = delayed.wait_for(|delayed| *delayed).await;
+    }
+
     /// Whether a recent disk sync was fast enough for this node to stand for election. On an idle
     /// node, call [`probe_disk`](Self::probe_disk) first.
     #[must_use]

@@ -192,6 +192,23 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn a_delay_is_published_before_the_shortest_stall_and_until_its_end() {
+        let syncs = SyncMonitor::new(&Options { sync_stall_ms: 1_000, ..Options::default() });
+        let check = || {
+            syncs.publish();
+            let is_delayed = *syncs.watch_delayed().borrow();
+            (is_delayed, syncs.is_stalled())
+        };
+        syncs.start_commit(Instant::now());
+        tokio::time::sleep(CHECK_INTERVAL * 2).await;
+        assert_eq!(check(), (true, false));
+        syncs.finish_commit(Duration::from_secs(2), true);
+        assert_eq!(check(), (true, true));
+        commit(&syncs, 5, true).await;
+        assert_eq!(check(), (false, false));
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn a_stall_lasts_until_a_sync_is_within_the_limit() {
         let syncs = SyncMonitor::new(&Options::default());
         let rows = [

@@ -80,6 +80,9 @@ impl Cluster {
     pub(super) async fn report_stalls(self) {
         let mut was_stalled = false;
         loop {
+            if !was_stalled {
+                self.0.raft.wait_disk_delayed().await;
+            }
             let is_stalled = self.0.raft.is_disk_stalled();
             if is_stalled || was_stalled {
                 let responsive = self.report_disk_state(self.own_disk_state()).await;
