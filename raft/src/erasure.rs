@@ -308,8 +308,10 @@ fn is_purged(node: &RaftNode, positions: &Positions) -> bool {
         let position = positions.get(&shard.id()).filter(|at| at.replica == shard.replica());
         position.is_none_or(|at| {
             // A log that was truncated may never reach its former end.
-            let last = at.last.min(shard.0.log.bounds().1);
-            shard.0.log.first_stored().is_ok_and(|first| first > last || last == 0)
+            let (first, end) = shard.0.log.bounds();
+            let last = at.last.min(end);
+            // A pass can wait for days, so read the row only once the purge has begun.
+            last == 0 || (first > last && shard.0.log.first_stored().is_ok_and(|it| it > last))
         })
     };
     replicas(node).is_some_and(|shards| shards.iter().all(has_purged))

@@ -37,9 +37,9 @@ pub(super) async fn observe_all(
         observe_groups(shard, node.options.groups.permanent_max, survey);
         observe_transactions(shard, &node.options.transactions, survey);
     }
-    let mut next = Some(PartitionId(0));
-    while let Some(first) = next {
-        next = observe_partitions(node, &shards, first, survey);
+    let mut first = PartitionId(0);
+    while let Some(next) = observe_partitions(node, &shards, first, survey) {
+        first = next;
         tokio::task::yield_now().await;
     }
 }
@@ -132,16 +132,17 @@ fn observe_partitions(
     first: PartitionId,
     survey: &mut Survey,
 ) -> Option<PartitionId> {
-    let (mut led, mut next) = (Vec::new(), None);
-    node.catalog.read(|catalog| {
-        for (id, at) in catalog.partitions_from(first).take(PAGE_PARTITIONS) {
-            next = Some(PartitionId(id.0 + 1));
+    let mut led = Vec::new();
+    let next = node.catalog.read(|catalog| {
+        let mut partitions = catalog.partitions_from(first);
+        for (id, at) in partitions.by_ref().take(PAGE_PARTITIONS) {
             if let Some(shard) = shards.get(&at.shard)
                 && let Some(topic) = catalog.topic(at.topic).filter(|it| can_refuse(it))
             {
                 led.push((id, at, shard, topic.name.clone(), topic.queue.clone()));
             }
         }
+        partitions.next().map(|(id, _)| id)
     });
     // Read the rows without the catalog's lock.
     for (id, PartitionRef { index, .. }, shard, name, settings) in led {

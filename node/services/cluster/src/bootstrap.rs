@@ -319,7 +319,7 @@ impl Cluster {
         identity: Identity,
     ) -> Result<(), kontiki_storage::Error> {
         identity.store(self.0.engine.as_ref()).await?;
-        *self.0.identity.lock().expect("nothing panics under this lock") = identity;
+        *self.lock_identity() = identity;
         Ok(())
     }
 

@@ -48,7 +48,7 @@ mod upgrade;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use documented::DocumentedFields;
@@ -391,13 +391,13 @@ impl Cluster {
     /// The id of the cluster, once the node belongs to one.
     #[must_use]
     pub fn cluster_id(&self) -> Option<String> {
-        self.identity().membership.as_ref().map(|membership| membership.cluster_id.clone())
+        self.lock_identity().membership.as_ref().map(|membership| membership.cluster_id.clone())
     }
 
     /// The id of the node's data directory.
     #[must_use]
     pub fn disk(&self) -> DiskId {
-        self.identity().disk
+        self.lock_identity().disk
     }
 
     /// Returns this node's description for the catalog, with the current id of its data directory.
@@ -416,7 +416,11 @@ impl Cluster {
     }
 
     fn identity(&self) -> Identity {
-        self.0.identity.lock().expect("nothing panics under this lock").clone()
+        self.lock_identity().clone()
+    }
+
+    fn lock_identity(&self) -> MutexGuard<'_, Identity> {
+        self.0.identity.lock().expect("nothing panics under this lock")
     }
 
     async fn propose(&self, command: Command) -> Result<Reply, Error> {

@@ -107,7 +107,7 @@ impl Cluster {
         self.0.join.lock().expect("nothing panics under this lock").extend(others);
         let identity = Identity::new(self.0.node, (self.0.random)());
         identity.store(self.0.engine.as_ref()).await.map_err(|error| internal(&error))?;
-        *self.0.identity.lock().expect("nothing panics under this lock") = identity;
+        *self.lock_identity() = identity;
         *self.member_state() = MemberState::Unknown;
         Ok(())
     }
