@@ -2,6 +2,7 @@
 
 mod copying;
 mod redelivery;
+mod responses;
 
 use std::future::poll_fn;
 use std::pin::pin;

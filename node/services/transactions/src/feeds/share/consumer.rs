@@ -32,8 +32,8 @@ use crate::feeds::Feeds;
 const RECEIVE_WAIT_MAX: Duration = Duration::from_secs(1);
 /// A fetch waits this much longer for the receives that it has started.
 const RECEIVE_GRACE: Duration = Duration::from_secs(2);
-/// A fetch that has records waits for the partitions that earlier ones have left out: twice as long
-/// as their last receive took, within these limits.
+/// A fetch that has records waits for the partitions that have a backlog, or that earlier ones have
+/// left out: twice as long as their last receive took, within these limits.
 const LINGER_MIN: Duration = Duration::from_millis(100);
 const LINGER_MAX: Duration = Duration::from_secs(2);
 /// Messages that no fetch has taken in this time return to their queue, without using a delivery.
@@ -98,6 +98,8 @@ struct Slot {
     phase: Phase,
     /// Whether the last receive had messages.
     is_busy: bool,
+    /// Whether the last receive got all of the several messages that it asked for.
+    has_backlog: bool,
     /// Whether messages have come too late for a slow member, since the queue last had no backlog.
     is_left_out: bool,
     /// Whether the next record will probably be sent alone, so that leasing more would be wasted.
@@ -188,8 +190,12 @@ impl Consumer {
                 break;
             }
         }
-        // Otherwise, a slow member would only ever get the records of its fastest partition.
-        let is_awaited = |it: &Slot| it.is_left_out && matches!(it.phase, Phase::Receiving(_));
+        // Otherwise, a slow member would only ever get the records of its fastest partition, and
+        // a fast one only a part of a response. A stalled backlog delays only one fetch.
+        let is_awaited = |it: &Slot| {
+            let Phase::Receiving(since) = it.phase else { return false };
+            it.is_left_out || (it.has_backlog && since >= started)
+        };
         // The leases of the received messages must not end meanwhile.
         let limit = LINGER_MAX.min(self.lock_duration() / 4);
         let (_lingering, since) = (self.lingering.lock().await, Instant::now());
@@ -290,6 +296,7 @@ impl Consumer {
         });
         let turns = BTreeSet::from_iter(left_out.map(|(at, it)| (it.turn, *at)));
         let first_skipped = turns.into_iter().nth(fetch.records_max);
+        let mut rank = slots.values().map(|slot| slot.turn).max().unwrap_or(0) as usize;
         for at in fetch.partitions.iter() {
             let slot = slots.entry(*at).or_default();
             let is_skipped =
@@ -302,9 +309,15 @@ impl Consumer {
                     0 if fetch.partitions.len() > UNMEASURED_PARTITIONS_MAX => 1,
                     bytes => fetch.bytes_max.div_ceil(bytes.max(1)),
                 };
-                let max = fetch.records_max.min(fitting).div_ceil(sharing).min(MESSAGES_MAX);
+                // The parts of consecutive ranks add up exactly, because a surplus would take a
+                // response of its own. The larger parts rotate with the turns.
+                rank += 1;
+                let part = (fetch.records_max.min(fitting) + rank % sharing) / sharing;
+                let max = part.clamp(1, MESSAGES_MAX);
                 // A fetch lingers for this receive, which must not wait for new records.
-                let wait = if slot.is_left_out { Duration::ZERO } else { wait };
+                let is_awaited =
+                    slot.is_left_out || (slot.has_backlog && fetch.partitions.len() > 1);
+                let wait = if is_awaited { Duration::ZERO } else { wait };
                 slot.phase = Phase::Receiving(now);
                 self.feeds.node.spawn("share receive", Arc::clone(self).receive(*at, max, wait));
             }
@@ -324,8 +337,10 @@ impl Consumer {
         }
         let (since, is_busy) = (Instant::now(), received.as_ref().is_ok_and(|it| !it.is_empty()));
         if let Some(slot) = self.slots().get_mut(&at) {
+            let is_full = received.as_ref().is_ok_and(|it| it.len() == max);
             slot.is_busy = is_busy;
-            slot.is_left_out &= received.as_ref().is_ok_and(|it| it.len() == max);
+            slot.has_backlog = is_full && max > 1;
+            slot.is_left_out &= is_full;
             slot.unsent = Vec::new();
             if is_busy {
                 slot.receive_time = since - started;
