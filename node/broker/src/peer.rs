@@ -1,7 +1,5 @@
 //! The gRPC service for requests from other nodes. Dispatches each to the responsible service.
 
-use std::sync::Arc;
-
 use futures_util::stream::BoxStream;
 use kontiki_cluster::backup::part_to_wire;
 use kontiki_proto::node::peer_server::Peer;
@@ -17,8 +15,6 @@ use kontiki_proto::node::{
     SubscriptionsRequest, SubscriptionsResponse,
 };
 use kontiki_shards::Error;
-use kontiki_shards::batching::batched;
-use tokio::sync::mpsc;
 use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
@@ -74,16 +70,13 @@ impl Peer for PeerService {
         Ok(Response::new(self.0.node().serve_proposal(request.into_inner()).await))
     }
 
-    type ProposeStreamStream = ReceiverStream<Result<ProposeResponse, Status>>;
+    type ProposeStreamStream = BoxStream<'static, Result<ProposeResponse, Status>>;
 
     async fn propose_stream(
         &self,
         request: Request<Streaming<ProposeRequest>>,
     ) -> Result<Response<Self::ProposeStreamStream>, Status> {
-        let (sender, receiver) = mpsc::channel(64);
-        let task = Arc::clone(self.0.node()).serve_proposals(request.into_inner(), sender);
-        self.0.node().spawn("forwarded proposals", batched(Box::pin(task)));
-        Ok(Response::new(ReceiverStream::new(receiver)))
+        Ok(Response::new(self.0.node().serve_proposal_stream(request.into_inner())))
     }
 
     async fn read(&self, request: Request<ReadRequest>) -> Result<Response<ReadResponse>, Status> {

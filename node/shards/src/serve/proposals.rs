@@ -75,21 +75,6 @@ impl Node {
             })
         }))
     }
-
-    /// Sends the responses of [`Self::serve_proposal_stream`] to a channel.
-    #[boxed]
-    pub async fn serve_proposals(
-        self: Arc<Self>,
-        requests: Streaming<ProposeRequest>,
-        responses: mpsc::Sender<Result<ProposeResponse, Status>>,
-    ) {
-        let mut served = self.serve_proposal_stream(requests);
-        while let Some(response) = served.next().await {
-            if responses.send(response).await.is_err() {
-                return;
-            }
-        }
-    }
 }
 
 /// Submits the proposals of a stream in order, and yields their results in any order.
