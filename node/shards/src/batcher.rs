@@ -1,10 +1,12 @@
 //! Merges the sends, settlements or small records that wait for a partition into one command.
 //!
 //! The caller proposes an idle partition's command itself, so that its commands for many partitions
-//! share a [network write and a log entry](crate::batching). A task then handles the replies, and
-//! proposes the later calls when [`Router::next_command_at`] allows.
+//! share a [network write and a log entry](crate::batching). It also handles the reply, unless a
+//! second call arrives first. A task then handles the replies, and proposes the later calls when
+//! [`Router::next_command_at`] allows.
 
 mod buffer;
+mod task;
 
 use std::collections::VecDeque;
 use std::future::{pending, poll_fn};
@@ -17,6 +19,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use self::buffer::CallBuffer;
 pub use self::buffer::{BatchItem, Size};
+pub use self::task::Response;
 use crate::batch::BATCH_BYTES;
 use crate::{Admission, Claim, Error, Node, Options, PartitionLocation, Router};
 
@@ -63,17 +66,29 @@ impl<T: BatchedCall> Batcher<T> {
         Self { node: Arc::clone(node), buffer: Mutex::new(CallBuffer::new(messages_max)) }
     }
 
-    /// Submits a call after the partition's earlier ones. Returns false if the buffer is full.
+    /// Submits a call, which responds to `receiver`, after the partition's earlier ones. Returns
+    /// `None` if the buffer is full.
     #[must_use]
-    pub fn submit(service: &Arc<T::Service>, location: PartitionLocation, call: T) -> bool {
+    pub fn submit<R>(
+        service: &Arc<T::Service>,
+        location: PartitionLocation,
+        call: T,
+        receiver: oneshot::Receiver<R>,
+    ) -> Option<Response<R>> {
         let batcher = T::batcher(service);
-        let admission = batcher.lock().admit(location.partition, call);
-        if admission == buffer::Admission::First {
-            let mut window = Window::<T>::new(Arc::clone(service), location);
-            T::propose(&mut window);
-            batcher.node.spawn("batcher", window.run());
+        let (admission, task) = {
+            let mut buffer = batcher.lock();
+            (buffer.admit(location.partition, call), buffer.task(location.partition))
+        };
+        if admission != buffer::Admission::First {
+            task.detach(&batcher.node);
+            let response = Response { receiver, window: None };
+            return (admission == buffer::Admission::Buffered).then_some(response);
         }
-        admission != buffer::Admission::Full
+        let mut window = Window::<T>::new(Arc::clone(service), location);
+        T::propose(&mut window);
+        task.put(&batcher.node, Box::pin(window.run()));
+        Some(Response { receiver, window: Some((Arc::clone(&batcher.node), task)) })
     }
 
     /// Returns the number of buffered messages for all partitions.
@@ -204,7 +219,7 @@ impl Router {
     pub async fn batched_response<R>(
         &self,
         shard: ShardId,
-        mut response: oneshot::Receiver<Result<R, Error>>,
+        mut response: Response<Result<R, Error>>,
         claim: Claim,
         deadline: Instant,
         admission: Admission,

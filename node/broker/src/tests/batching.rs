@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use kontiki_state::settings::Overrides;
 use kontiki_storage::memory::Device;
+use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep};
 
 use super::events_read::empty_node;
@@ -91,6 +92,35 @@ async fn concurrent_calls_are_batched_and_keep_their_order() {
     assert_eq!(settled[CALLS].as_ref().expect_err("late").code, Code::LEASE_ENDED);
     let after = node.log_index();
     assert!(after - before < 10, "{CALLS} settlements became {} entries", after - before);
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_second_call_starts_a_task() {
+    let node = node().await;
+    node.queue_with(&[]).await;
+    node.send_numbered(numbered(0)).await.expect("send succeeds");
+    let tasks = || Handle::current().metrics().num_alive_tasks();
+    let (before, mut calls) = (tasks(), Vec::new());
+    for started in [0, 1, 1] {
+        calls.push(node.send_numbered(numbered(calls.len())));
+        assert_eq!(tasks(), before + started);
+    }
+    assert!(join_all(calls).await.iter().all(Result::is_ok));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_caller_that_stops_polling_or_leaves_does_not_hold_up_later_calls() {
+    let node = node().await;
+    node.queue_with(&[]).await;
+    let unpolled = node.send_numbered(numbered(0));
+    node.send_numbered(numbered(1)).await.expect("send succeeds");
+    unpolled.await.expect("send succeeds");
+    drop(node.send_numbered(numbered(2)));
+    node.send_numbered(numbered(3)).await.expect("send succeeds");
+    let receive = Receive { queue: "q".to_owned(), max: 100, ..Receive::default() };
+    let received = node.session.receive(receive).await.unwrap();
+    let expected = (0..4).map(|number| numbered(number).body);
+    assert_eq!(Vec::from_iter(received.into_iter().map(|it| it.body)), Vec::from_iter(expected));
 }
 
 #[tokio::test(start_paused = true)]

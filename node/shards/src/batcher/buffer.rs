@@ -3,10 +3,13 @@
 //! Memory: about 100 bytes per message, plus its record, which counts against the node's memory
 //! limit for client requests.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use kontiki_storage::id::PartitionId;
+
+use super::task::WindowTask;
 
 /// A call that can wait in a buffer.
 pub trait BatchItem: Sized + Send + 'static {
@@ -25,7 +28,7 @@ pub struct Size {
 
 pub(super) struct CallBuffer<T> {
     /// A partition is in this map exactly while it has a [window](super::Window).
-    partitions: HashMap<PartitionId, PartitionCalls<T>>,
+    partitions: BTreeMap<PartitionId, PartitionCalls<T>>,
     /// Buffered messages over all partitions.
     messages: usize,
     messages_max: usize,
@@ -36,6 +39,7 @@ struct PartitionCalls<T> {
     size: Size,
     /// The partition's task, and the size at which to wake it.
     waiter: Option<(Size, Waker)>,
+    task: Arc<WindowTask>,
 }
 
 impl<T: BatchItem> PartitionCalls<T> {
@@ -72,15 +76,16 @@ pub(super) enum Admission {
 
 impl<T: BatchItem> CallBuffer<T> {
     pub(super) fn new(messages_max: usize) -> Self {
-        Self { partitions: HashMap::new(), messages: 0, messages_max }
+        Self { partitions: BTreeMap::new(), messages: 0, messages_max }
     }
 
     pub(super) fn admit(&mut self, partition: PartitionId, call: T) -> Admission {
         let size = call.size();
         let Some(waiting) = self.partitions.get_mut(&partition) else {
             self.messages += size.messages;
-            self.partitions
-                .insert(partition, PartitionCalls { calls: [call].into(), size, waiter: None });
+            let first =
+                PartitionCalls { calls: [call].into(), size, waiter: None, task: Arc::default() };
+            self.partitions.insert(partition, first);
             return Admission::First;
         };
         if self.messages + size.messages > self.messages_max {
@@ -93,6 +98,11 @@ impl<T: BatchItem> CallBuffer<T> {
             task.wake();
         }
         Admission::Buffered
+    }
+
+    /// Returns the task of a partition for which [`admit`](Self::admit) was just called.
+    pub(super) fn task(&self, partition: PartitionId) -> Arc<WindowTask> {
+        Arc::clone(&self.partitions[&partition].task)
     }
 
     /// Ready if a partition has buffered calls with the `wanted` number of messages or of bytes.

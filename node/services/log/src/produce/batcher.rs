@@ -9,7 +9,7 @@
 use std::sync::{Arc, MutexGuard};
 
 use kontiki_records::BatchBuilder;
-use kontiki_shards::batcher::{BatchItem, BatchedCall, Batcher, Size, Window};
+use kontiki_shards::batcher::{BatchItem, BatchedCall, Batcher, Response, Size, Window};
 use kontiki_shards::{
     Admission, Claim, Error, Options, PartitionLocation, ProposeOptions, Router, Routing,
 };
@@ -114,10 +114,10 @@ impl Log {
         if buffered.messages >= max.messages || buffered.bytes + bytes > max.bytes {
             self.flush(location);
         }
-        let ((result, response), claim) = (oneshot::channel(), Claim::default());
+        let ((result, receiver), claim) = (oneshot::channel(), Claim::default());
         let write = SmallWrite { topic, set, bytes, deadline, result, claim: claim.clone() };
-        let is_accepted = Batcher::submit(self, location, write);
-        assert!(is_accepted, "the buffer has no limit of its own");
+        let response = Batcher::submit(self, location, write, receiver);
+        let response = response.expect("the buffer has no limit of its own");
         let (router, shard) = (self.node.router.clone(), location.shard);
         Ok(CoalescedWrite { response, claim, router, shard })
     }
@@ -179,7 +179,7 @@ impl Log {
 
 /// The caller's end of a [`SmallWrite`].
 pub(super) struct CoalescedWrite {
-    response: oneshot::Receiver<Result<ProduceAck, Error>>,
+    response: Response<Result<ProduceAck, Error>>,
     claim: Claim,
     router: Router,
     shard: ShardId,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kontiki_shards::batch::Record;
-use kontiki_shards::batcher::{BatchItem, BatchedCall, Batcher, Size};
+use kontiki_shards::batcher::{BatchItem, BatchedCall, Batcher, Response, Size};
 use kontiki_shards::{Claim, Error, Options, PartitionLocation, Share};
 use kontiki_state::queue::tracking::Aliases;
 use kontiki_state::queue::{self, Attributes, FailureReport, Settlement};
@@ -16,13 +16,14 @@ use crate::writing::attempt::AttemptPosition;
 
 impl Queues {
     /// Submits a call after the queue's earlier calls. Fails as throttled if the buffer is full.
-    pub(crate) fn submit_call<T: BatchedCall<Service = Self>>(
+    pub(crate) fn submit_call<T: BatchedCall<Service = Self>, R>(
         self: &Arc<Self>,
         location: PartitionLocation,
         call: T,
-    ) -> Result<(), Error> {
-        if Batcher::submit(self, location, call) {
-            return Ok(());
+        receiver: oneshot::Receiver<R>,
+    ) -> Result<Response<R>, Error> {
+        if let Some(response) = Batcher::submit(self, location, call, receiver) {
+            return Ok(response);
         }
         let Options { queues, produce, .. } = &self.node.options;
         let (limit, retry_ms) = (queues.waiting_max, produce.retry_after_ms);

@@ -108,7 +108,7 @@ impl Queues {
         options: SendOptions,
     ) -> impl Future<Output = Result<Vec<SendOutcome>, Error>> + std::marker::Send + use<> {
         let SendOptions { deadline, share, position } = options;
-        let (responder, response) = oneshot::channel();
+        let (responder, receiver) = oneshot::channel();
         let (claim, router) = (Claim::default(), self.node.router.clone());
         let started = records.and_then(|(records, attributes, aliases)| {
             let (claim, position) = (claim.clone(), position.clone());
@@ -125,14 +125,14 @@ impl Queues {
                 position,
                 is_stream,
             };
-            self.submit_call(location, call)
+            self.submit_call(location, call, receiver)
         });
         if let (Err(error), Some(position)) = (&started, &position) {
             position.fail(location.topic, error);
         }
         let admission = admission(position.is_some());
         async move {
-            started?;
+            let response = started?;
             router.batched_response(location.shard, response, claim, deadline, admission).await
         }
     }

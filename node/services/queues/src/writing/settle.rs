@@ -170,12 +170,12 @@ impl Queues {
         deferred_until: Option<Instant>,
     ) -> Result<Vec<queue::SettleOutcome>, Error> {
         let deadline = self.node.default_deadline();
-        let (responder, response) = oneshot::channel();
+        let (responder, receiver) = oneshot::channel();
         // Without that check, later settlements would wait for the deferred ones.
         let deferred_until =
             deferred_until.filter(|_| self.node.router.checks_order(location.shard));
         let call = SettleCall { settlements, reasons, deferred_until, deadline, responder };
-        self.submit_call(location, call)?;
+        let response = self.submit_call(location, call, receiver)?;
         let unknown = || Error::outcome_unknown(&format!("the leader of shard {}", location.shard));
         match tokio::time::timeout_at(deadline, response).await {
             Ok(Ok(settled)) => settled,
