@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
-use futures_util::stream::{self, StreamExt as _};
+use futures_util::stream::{self, BoxStream, StreamExt as _};
 use kontiki_shards::batch::BATCH_BYTES;
 use kontiki_shards::batching::batched;
 use kontiki_shards::filters::YieldBudget;
@@ -179,13 +179,13 @@ impl Queues {
         let started = std::iter::from_fn(|| {
             let (queue, delivery) = deliveries.pop_first()?;
             let sent = queues.deliver(delivery, &messages, deadline, &share, attempt);
-            let sent = sent.map(move |sent| (queue, sent)).boxed();
+            let sent = sent.map(move |sent| (queue, sent));
             if deliveries.is_empty() {
                 line.release();
             }
             Some(sent)
         });
-        let mut sent = stream::iter(started).buffer_unordered(at_once);
+        let mut sent = concurrently(started, at_once);
         let mut retries: BTreeMap<usize, (Vec<TopicId>, Error)> = BTreeMap::new();
         while let Some((queue, sent)) = batched(sent.next()).await {
             for (at, outcome) in sent {
@@ -340,6 +340,20 @@ impl Queues {
         let share = Arc::new(self.reserve_publish(messages, 1)?.1);
         let delivery = Delivery { to, messages: (0..messages.len()).collect() };
         Ok(self.deliver(delivery, messages, deadline, &share, None).await)
+    }
+}
+
+/// Runs at most `at_once` of the futures at a time, and returns their outputs as they complete.
+fn concurrently<'a, F: Future + Send + 'a>(
+    futures: impl Iterator<Item = F> + Send + 'a,
+    at_once: usize,
+) -> BoxStream<'a, F::Output> {
+    let futures = stream::iter(futures);
+    if at_once == 1 {
+        // `buffer_unordered` yields after it has polled all futures, which wakes another thread.
+        Box::pin(futures.then(std::convert::identity))
+    } else {
+        Box::pin(futures.buffer_unordered(at_once))
     }
 }
 

@@ -127,7 +127,11 @@ impl PublishTicket {
             let others = *ends.borrow_and_update();
             match queues.reserve_publish(messages, targets) {
                 Ok(reserve) => {
-                    holders.send_modify(|holders| *holders += 1);
+                    // No other call waits, because this one has the turn.
+                    holders.send_if_modified(|count| {
+                        *count += 1;
+                        false
+                    });
                     self.holds = true;
                     return Ok(reserve);
                 }
@@ -146,7 +150,10 @@ impl PublishTicket {
 impl Drop for PublishTicket {
     fn drop(&mut self) {
         if let Some(holders) = self.holders.as_ref().filter(|_| self.holds) {
-            holders.send_modify(|holders| *holders -= 1);
+            holders.send_if_modified(|count| {
+                *count -= 1;
+                holders.receiver_count() > 0
+            });
         }
     }
 }
