@@ -62,8 +62,8 @@ pub use kontiki_queues::{exchanges, inspection, requests};
 pub use kontiki_schemas as schemas;
 pub use kontiki_shards::{
     Backoff, BatchGaps, Code, DeclarationTurn, Error, InvalidOption, Kind, Options, Routing,
-    ServingState, ShutdownGuard, WriteSlot, WriteWindow, batching, boxed, error, memory, options,
-    trace, validation,
+    ServingState, ShutdownGuard, TaskGroup, WriteSlot, WriteWindow, batching, boxed, error, memory,
+    options, trace, validation,
 };
 pub use kontiki_state::accounting;
 pub use kontiki_state::catalog::{

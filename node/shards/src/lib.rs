@@ -76,7 +76,7 @@ pub mod wire;
 mod write_window;
 
 pub use kontiki_boxed::boxed;
-pub use kontiki_raft::batching;
+pub use kontiki_raft::{TaskGroup, batching};
 
 pub use self::backoff::Backoff;
 pub use self::budget::{Budget, Share};

@@ -58,14 +58,6 @@ type Outcome = Result<Applied, ProposeError>;
 #[derive(Debug)]
 pub struct Pending(Result<oneshot::Receiver<Outcome>, ProposeError>);
 
-impl Pending {
-    /// Whether the command was not queued because too many bytes are pending.
-    #[must_use]
-    pub fn is_throttled(&self) -> bool {
-        matches!(self.0, Err(ProposeError::Overloaded { .. }))
-    }
-}
-
 impl Future for Pending {
     type Output = Outcome;
 
@@ -469,7 +461,7 @@ impl Shard {
     }
 
     /// Like [`Self::submit`], for a command that may wait or expire.
-    pub fn submit_timed(&self, command: Bytes, payloads: Vec<Bytes>, timing: Timing) -> Pending {
+    fn submit_timed(&self, command: Bytes, payloads: Vec<Bytes>, timing: Timing) -> Pending {
         let (sender, receiver) = oneshot::channel();
         // The caller may have dropped its future.
         let callback = move |outcome| drop(sender.send(outcome));
@@ -477,7 +469,7 @@ impl Shard {
         Pending(queued.map(|()| receiver))
     }
 
-    /// Like [`Self::submit_timed`], for the next command of a sequence. Another task passes the
+    /// Queues the next command of a sequence, which may wait or expire. Another task passes the
     /// outcome to `callback`, which must not block.
     ///
     /// # Errors

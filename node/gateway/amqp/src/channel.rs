@@ -3,6 +3,9 @@
 //! Publishes and acknowledgements are pipelined. Any other method waits until the earlier ones are
 //! stored, so a client reads its own writes.
 //!
+//! The channel shares a [`TaskGroup`] with the feeds of its consumers, so that they wake each other
+//! without the scheduler. If a command waits for a disk read, only those feeds wait with it.
+//!
 //! | module | contents |
 //! |---|---|
 //! | `methods` | method dispatch |
@@ -27,14 +30,17 @@ mod unacked;
 mod unit;
 
 use std::collections::VecDeque;
+use std::future::poll_fn;
 use std::ops::ControlFlow;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use amq_protocol::protocol::AMQPClass;
 use amq_protocol::protocol::channel::AMQPMethod as Method;
+use kontiki_broker::TaskGroup;
 use kontiki_broker::memory::Share;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use self::consumers::Consumers;
@@ -74,34 +80,54 @@ pub(crate) struct Channel {
 }
 
 impl Channel {
-    /// Creates the channel and sends `channel.open-ok`.
+    /// Sends `channel.open-ok` and starts the channel. Returns the receiver of the result of
+    /// [`run`](Self::run). Dropping it aborts the channel.
     pub(crate) fn open(
         conn: &Arc<ConnectionContext>,
         number: u16,
         commands: mpsc::Receiver<Vec<Command>>,
         memory: Share,
-    ) -> Box<Self> {
+    ) -> oneshot::Receiver<Option<u16>> {
         conn.registration.info().channels.insert(number, ChannelInfo::default());
         conn.output.method(number, &method!(Channel, channel::OpenOk {}));
-        Box::new(Self {
+        let (group, output) = (TaskGroup::default(), Arc::clone(&conn.output));
+        let channel = Box::new(Self {
             conn: Arc::clone(conn),
             number,
             commands,
             pending: VecDeque::new(),
             publishing: PublishPipeline::new(conn, number),
-            consumers: Consumers::new(conn, number),
+            consumers: Consumers::new(conn, number, group.clone()),
             unacked: Unacked::new(conn),
             transaction: None,
             last_queue: None,
             next_tick: Instant::now(),
             is_evicted: false,
             _memory: memory,
-        })
+        });
+        let (mut result, receiver) = oneshot::channel();
+        group.spawn(async move {
+            let mut run = pin!(channel.run());
+            // All frames that the channel produces before it waits share one write.
+            let flushing = poll_fn(|context| {
+                let polled = run.as_mut().poll(context);
+                output.flush();
+                polled
+            });
+            let unconfirmed = tokio::select! {
+                biased;
+                unconfirmed = flushing => unconfirmed,
+                () = result.closed() => return,
+            };
+            // The connection may have stopped waiting.
+            let _ = result.send(unconfirmed);
+        });
+        receiver
     }
 
     /// Runs until the channel or its connection is closed. Returns the channel's number if the
     /// client may still publish on it, with neither confirms nor transactions.
-    pub(crate) async fn run(mut self: Box<Self>) -> Option<u16> {
+    async fn run(mut self: Box<Self>) -> Option<u16> {
         let served = self.serve().await;
         let is_unconfirmed = self.publishing.confirmed.is_none() && self.transaction.is_none();
         let is_forced = |fault: &Fault| fault.error.code == AmqpError::CONNECTION_FORCED;

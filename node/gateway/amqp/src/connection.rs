@@ -21,7 +21,7 @@ use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use kontiki_broker::{Code, ServingState};
 use kontiki_gateway::peer_info::PeerInfo;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
-use tokio::sync::watch;
+use tokio::sync::{Mutex, watch};
 use tokio::time::{sleep, timeout};
 
 use self::channels::Channels;
@@ -30,7 +30,7 @@ use self::input::Input;
 use self::reauth::ConnectionAuth;
 use crate::Gateway;
 use crate::context::{ConnectionContext, EndedBy};
-use crate::output::HeartbeatSchedule;
+use crate::output::{HeartbeatSchedule, Writer};
 use crate::topology::AmqpError;
 use crate::wire::encode::{method, short};
 use crate::wire::fields::estimated_size;
@@ -42,8 +42,6 @@ use crate::wire::method::{self as methods, Fault};
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(40);
 /// Time limit for the client to read the last frames and respond to `connection.close`.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
-
-type Writer = Box<dyn AsyncWrite + Send + Unpin>;
 
 /// The reason why a connection ends.
 #[derive(Debug)]
@@ -103,8 +101,9 @@ async fn serve(gateway: Arc<Gateway>, peer: PeerInfo, mut input: Input, mut writ
         error = gateway.broker.draining_amqp() => Err(Termination::Lost(error.detail)),
         handshake = handshake => handshake,
     };
+    let writer = Arc::new(Mutex::new(writer));
     let end = match handshake {
-        Ok(opened) => run(&gateway, opened, &mut input, &mut writer).await,
+        Ok(opened) => run(&gateway, opened, &mut input, &writer).await,
         Err(end) => end,
     };
     let from = peer.remote_address();
@@ -115,6 +114,7 @@ async fn serve(gateway: Arc<Gateway>, peer: PeerInfo, mut input: Input, mut writ
         }
         Termination::Lost(why) => tracing::debug!(?from, why, "AMQP connection lost"),
     }
+    let mut writer = writer.lock().await;
     // Errors are ignored: the client may have disconnected.
     let _ = timeout(CLOSE_TIMEOUT, close_handshake(end, &mut input, &mut writer)).await;
 }
@@ -125,7 +125,7 @@ async fn run(
     gateway: &Gateway,
     opened: HandshakeResult,
     input: &mut Input,
-    writer: &mut Writer,
+    writer: &Arc<Mutex<Writer>>,
 ) -> Termination {
     let HandshakeResult { host, info, expires_at_s } = opened;
     let shutdown_guard = host.session().write_guard();

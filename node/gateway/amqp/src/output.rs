@@ -1,15 +1,19 @@
-//! The output buffer of a connection. Channels append frames without blocking. A single writer
-//! sends all buffered frames at once, and heartbeats when idle.
+//! The output buffer of a connection. Channels append frames without blocking, and write a small
+//! amount themselves if the socket takes it at once. The connection's task writes the rest, and
+//! heartbeats when idle.
 
+use std::future::poll_fn;
 use std::io::{self, IoSlice};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::pin::{Pin, pin};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use amq_protocol::protocol::AMQPClass;
 use kontiki_broker::memory::{Memory, Share, UnreadResponse};
 use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::Notify;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep};
 
 use crate::gauge::{Gauge, GaugeGuard};
 use crate::wire::encode::Frames;
@@ -20,9 +24,18 @@ const DELIVERY_BYTES_MAX: usize = 512 << 10;
 /// The connection stops processing AMQP methods while this many bytes of responses wait to be
 /// written to the socket.
 const RESPONSE_BYTES_MAX: usize = 8 << 20;
+/// A channel writes at most this many bytes itself. The connection's task writes more, in parallel
+/// with the channel's work.
+const DIRECT_BYTES_MAX: usize = 64 << 10;
 /// Heartbeat timers fire at multiples of this period, so that connections share wakeups. It must
 /// divide the shortest heartbeat interval evenly.
 const HEARTBEAT_GRID_MS: u32 = 250;
+
+/// The sending half of a connection's socket.
+pub(crate) type Writer = Box<dyn AsyncWrite + Send + Unpin>;
+
+/// Frames leave the buffer only under this lock, which keeps them in order.
+type SocketLock = tokio::sync::Mutex<Writer>;
 
 /// The frames that wait to be written to a connection's socket. Deliveries and responses have
 /// separate size limits, so unread deliveries do not block publishes or acknowledgements.
@@ -31,6 +44,8 @@ pub(crate) struct Output {
     pub(crate) responses: Arc<Gauge>,
     memory: Arc<Memory>,
     state: Mutex<OutputState>,
+    /// The socket, and the waker of the connection's task, which the socket must always wake.
+    socket: OnceLock<(Weak<SocketLock>, Waker)>,
     added: Notify,
     aborted: Notify,
 }
@@ -45,11 +60,11 @@ pub(crate) struct HeartbeatSchedule {
 }
 
 impl HeartbeatSchedule {
-    /// Returns how long the connection may stay idle before a heartbeat is sent. It is shortened so
-    /// that timers fire at multiples of `HEARTBEAT_GRID_MS`, and connections share wakeups.
-    fn idle_timeout(self) -> Duration {
-        let late_ms = self.epoch.elapsed().subsec_millis() % HEARTBEAT_GRID_MS;
-        self.interval.saturating_sub(Duration::from_millis(late_ms.into()))
+    /// Returns the time until a heartbeat is due after a write. It is shortened so that timers fire
+    /// at multiples of `HEARTBEAT_GRID_MS`, and connections share wakeups.
+    fn time_left(self, written_at: Instant) -> Duration {
+        let late_ms = (written_at - self.epoch).subsec_millis() % HEARTBEAT_GRID_MS;
+        self.interval.saturating_sub(Duration::from_millis(late_ms.into()) + written_at.elapsed())
     }
 }
 
@@ -60,6 +75,8 @@ struct OutputState {
     closed: bool,
     /// Start time of the write in progress.
     write_started_at: Option<Instant>,
+    /// Time of the last write, which postpones the next heartbeat.
+    written_at: Option<Instant>,
 }
 
 struct Chunk {
@@ -74,6 +91,7 @@ impl Output {
             responses: Gauge::new(RESPONSE_BYTES_MAX),
             memory: Arc::clone(memory),
             state: Mutex::default(),
+            socket: OnceLock::new(),
             added: Notify::new(),
             aborted: Notify::new(),
         });
@@ -85,16 +103,20 @@ impl Output {
         self.state.lock().expect("lock is never poisoned")
     }
 
+    /// Sends a method through the connection's task.
     pub(crate) fn method(&self, channel: u16, method: &AMQPClass) {
         let mut frames = Frames::new(channel);
         frames.method(method);
         self.respond(frames);
+        self.added.notify_one();
     }
 
+    /// Buffers responses until the next [`flush`](Self::flush).
     pub(crate) fn respond(&self, frames: Frames) {
         self.add(frames.bytes, &self.responses);
     }
 
+    /// Buffers deliveries until the next [`flush`](Self::flush).
     pub(crate) fn deliver(&self, frames: Frames) {
         self.add(frames.bytes, &self.deliveries);
     }
@@ -111,8 +133,49 @@ impl Output {
                 _reservations: (gauge.add(size), self.memory.force_reserve(size)),
             });
         }
-        drop(state);
-        self.added.notify_one();
+    }
+
+    /// Sends the buffered frames. A channel calls this whenever it begins to wait.
+    pub(crate) fn flush(&self) {
+        let bytes = self.unwritten();
+        if bytes > DIRECT_BYTES_MAX || (bytes > 0 && !self.try_write()) {
+            self.added.notify_one();
+        }
+    }
+
+    fn unwritten(&self) -> usize {
+        self.deliveries.used() + self.responses.used()
+    }
+
+    /// Writes what the socket takes at once. Returns whether that was everything. An error is left
+    /// to the connection's task, whose write fails too.
+    fn try_write(&self) -> bool {
+        let Some((socket, waker)) = self.socket.get() else { return false };
+        let Some(socket) = socket.upgrade() else { return false };
+        let Ok(mut writer) = socket.try_lock() else { return false };
+        let mut chunks = {
+            let mut state = self.state();
+            // After the close, the connection's task may have given up in the middle of a frame.
+            if state.closed || state.chunks.is_empty() {
+                return false;
+            }
+            state.written_at = Some(Instant::now());
+            std::mem::take(&mut state.chunks)
+        };
+        let mut context = Context::from_waker(waker);
+        let polled = Pin::new(&mut *writer).poll_write_vectored(&mut context, &slices_of(&chunks));
+        let mut written = if let Poll::Ready(Ok(written)) = polled { written } else { 0 };
+        chunks.retain_mut(|Chunk { bytes, .. }| {
+            let count = written.min(bytes.len());
+            written -= count;
+            bytes.drain(..count);
+            !bytes.is_empty()
+        });
+        if chunks.is_empty() {
+            return matches!(Pin::new(&mut *writer).poll_flush(&mut context), Poll::Ready(Ok(())));
+        }
+        self.state().chunks.splice(..0, chunks);
+        false
     }
 
     /// Closes the buffer. The writer exits after writing the remaining frames.
@@ -124,12 +187,12 @@ impl Output {
     /// Writes frames and heartbeats until the buffer is closed.
     pub(crate) async fn run(
         &self,
-        writer: &mut (impl AsyncWrite + Unpin),
+        socket: &Arc<SocketLock>,
         heartbeats: HeartbeatSchedule,
     ) -> io::Result<()> {
         let ended = tokio::select! {
             biased;
-            ended = self.write_all(writer, heartbeats) => ended,
+            ended = self.write_all(socket, heartbeats) => ended,
             () = self.aborted.notified() => {
                 Err(io::Error::other("client is not reading and the node is low on memory"))
             }
@@ -140,40 +203,68 @@ impl Output {
 
     async fn write_all(
         &self,
-        writer: &mut (impl AsyncWrite + Unpin),
+        socket: &Arc<SocketLock>,
         heartbeats: HeartbeatSchedule,
     ) -> io::Result<()> {
+        let waker = poll_fn(|context| Poll::Ready(context.waker().clone())).await;
+        self.socket.get_or_init(|| (Arc::downgrade(socket), waker));
+        // Writes do not reset this timer: it is set again when it fires.
+        let mut timer = pin!(sleep(heartbeats.time_left(Instant::now())));
         loop {
-            if timeout(heartbeats.idle_timeout(), self.added.notified()).await.is_err() {
+            let has_fired = tokio::select! {
+                biased;
+                () = self.added.notified() => false,
+                () = &mut timer => true,
+            };
+            if has_fired && heartbeats.time_left(self.written_at()).is_zero() {
                 let mut heartbeat = Frames::new(0);
                 heartbeat.frame(FrameKind::Heartbeat, |_| {});
                 self.respond(heartbeat);
             }
-            let (chunks, closed) = {
-                let mut state = self.state();
-                (std::mem::take(&mut state.chunks), state.closed)
-            };
-            let mut slices: Vec<_> = chunks.iter().map(|one| IoSlice::new(&one.bytes)).collect();
-            let mut rest = &mut slices[..];
-            while !rest.is_empty() {
-                self.state().write_started_at = Some(Instant::now());
-                match writer.write_vectored(rest).await? {
-                    0 => return Err(io::ErrorKind::WriteZero.into()),
-                    written => IoSlice::advance_slices(&mut rest, written),
-                }
-            }
-            writer.flush().await?;
-            self.state().write_started_at = None;
-            if closed {
+            let mut writer = socket.lock().await;
+            if self.write_buffered(&mut writer).await? {
                 return Ok(());
+            }
+            if has_fired {
+                timer.set(sleep(heartbeats.time_left(self.written_at())));
             }
         }
     }
+
+    fn written_at(&self) -> Instant {
+        self.state().written_at.unwrap_or_else(Instant::now)
+    }
+
+    /// Writes the buffered frames. Returns whether they were the last.
+    async fn write_buffered(&self, writer: &mut Writer) -> io::Result<bool> {
+        let (chunks, closed) = {
+            let mut state = self.state();
+            state.write_started_at = Some(Instant::now());
+            (std::mem::take(&mut state.chunks), state.closed)
+        };
+        let mut slices = slices_of(&chunks);
+        let mut rest = &mut slices[..];
+        while !rest.is_empty() {
+            match writer.write_vectored(rest).await? {
+                0 => return Err(io::ErrorKind::WriteZero.into()),
+                written => IoSlice::advance_slices(&mut rest, written),
+            }
+            let (mut state, now) = (self.state(), Some(Instant::now()));
+            (state.write_started_at, state.written_at) = (now, now);
+        }
+        writer.flush().await?;
+        self.state().write_started_at = None;
+        Ok(closed)
+    }
+}
+
+fn slices_of(chunks: &[Chunk]) -> Vec<IoSlice<'_>> {
+    chunks.iter().map(|chunk| IoSlice::new(&chunk.bytes)).collect()
 }
 
 impl UnreadResponse for Output {
     fn pending(&self) -> Option<(usize, Instant)> {
-        Some((self.deliveries.used() + self.responses.used(), self.state().write_started_at?))
+        Some((self.unwritten(), self.state().write_started_at?))
     }
 
     fn abort(&self) {

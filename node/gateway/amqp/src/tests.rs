@@ -10,6 +10,7 @@ mod deleting;
 mod dispatch;
 mod limits;
 mod node;
+mod output;
 mod permissions;
 mod publishing;
 mod read_ahead;

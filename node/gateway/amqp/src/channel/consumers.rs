@@ -12,7 +12,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use kontiki_broker::memory::Share;
 use kontiki_broker::queues::{Action, Attachment, Departure};
-use kontiki_broker::{Error, Kind};
+use kontiki_broker::{Error, Kind, TaskGroup};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
@@ -207,10 +207,12 @@ pub(super) struct Consumers {
     /// The direct reply-to consumer and its reply queue name.
     replies: Option<(u64, Arc<str>)>,
     events: (mpsc::Sender<FeedEvent>, mpsc::Receiver<FeedEvent>),
+    /// The group of the channel's task.
+    group: TaskGroup,
 }
 
 impl Consumers {
-    pub(super) fn new(conn: &Arc<ConnectionContext>, channel: u16) -> Self {
+    pub(super) fn new(conn: &Arc<ConnectionContext>, channel: u16, group: TaskGroup) -> Self {
         Self {
             limits: PrefetchLimits::default(),
             conn: Arc::clone(conn),
@@ -222,6 +224,7 @@ impl Consumers {
             // Large enough that the consumers' fetch tasks never block: each queues at most one
             // batch and one error.
             events: mpsc::channel(conn.options.consumers_max * 2),
+            group,
         }
     }
 
@@ -266,7 +269,7 @@ impl Consumers {
         let consumer = Consumer {
             attachment,
             tag,
-            feed: Feed::start(&self.conn, &origin, source, self.events.0.clone()),
+            feed: Feed::start(&self.conn, &self.group, &origin, source, self.events.0.clone()),
             origin,
             requested: None,
             undelivered,

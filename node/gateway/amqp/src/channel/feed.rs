@@ -1,5 +1,5 @@
 //! One task per consumer (its "feed") that fetches messages on demand from a queue, a stream or
-//! direct reply-to.
+//! direct reply-to. Except for a stream's, it runs in the task group of its channel.
 
 pub(super) mod queue;
 pub(super) mod stream;
@@ -7,11 +7,10 @@ pub(super) mod stream;
 use std::sync::Arc;
 
 use futures_util::FutureExt as _;
-use kontiki_broker::Error;
 use kontiki_broker::queues::MESSAGES_MAX;
 use kontiki_broker::requests::{Mailbox, ReplyMessage};
-use tokio::sync::{mpsc, watch};
-use tokio::task::JoinHandle;
+use kontiki_broker::{Error, TaskGroup};
+use tokio::sync::{mpsc, oneshot, watch};
 
 use super::unacked::DeliveryOrigin;
 use crate::context::ConnectionContext;
@@ -49,7 +48,7 @@ pub(super) struct Demand {
 /// gracefully.
 pub(super) struct Feed {
     demand: watch::Sender<Demand>,
-    task: JoinHandle<()>,
+    ended: oneshot::Receiver<()>,
 }
 
 /// Links the task that fetches messages for a consumer to its AMQP channel: requests come in, and
@@ -61,24 +60,29 @@ struct FeedSink {
     /// The number of the last request that was taken.
     taken: u64,
     events: mpsc::Sender<FeedEvent>,
+    /// Dropped when the task ends.
+    _running: oneshot::Sender<()>,
 }
 
 impl Feed {
     pub(super) fn start(
         conn: &Arc<ConnectionContext>,
+        group: &TaskGroup,
         origin: &Arc<DeliveryOrigin>,
         source: FeedSource,
         events: mpsc::Sender<FeedEvent>,
     ) -> Self {
         let (sender, demand) = watch::channel(Demand::default());
         let (conn, origin) = (Arc::clone(conn), Arc::clone(origin));
-        let sink = FeedSink { conn, origin, demand, taken: 0, events };
-        let task = match source {
-            FeedSource::Queue(attached) => tokio::spawn(attached.run(sink)),
-            FeedSource::Stream(reader) => tokio::spawn(reader.run(sink)),
-            FeedSource::Replies(mailbox) => tokio::spawn(forward_replies(mailbox, sink)),
-        };
-        Self { demand: sender, task }
+        let (running, ended) = oneshot::channel();
+        let sink = FeedSink { conn, origin, demand, taken: 0, events, _running: running };
+        match source {
+            FeedSource::Queue(attached) => group.spawn(attached.run(sink)),
+            // A fetch can read from the disk in its caller's task, which would block the group.
+            FeedSource::Stream(reader) => drop(tokio::spawn(reader.run(sink))),
+            FeedSource::Replies(mailbox) => group.spawn(forward_replies(mailbox, sink)),
+        }
+        Self { demand: sender, ended }
     }
 
     /// Asks the consumer's fetch task for one batch.
@@ -96,8 +100,9 @@ impl Feed {
         self.demand.send_modify(|known| known.credit = credit);
     }
 
-    pub(super) fn stop(self) -> JoinHandle<()> {
-        self.task
+    /// Stops the task. The receiver completes when it has ended.
+    pub(super) fn stop(self) -> oneshot::Receiver<()> {
+        self.ended
     }
 }
 

@@ -9,9 +9,10 @@ use amq_protocol::protocol::basic::AMQPMethod as Basic;
 use amq_protocol::protocol::channel::AMQPMethod as Method;
 use amq_protocol::protocol::queue::AMQPMethod as Queue;
 use amq_protocol::protocol::tx::AMQPMethod as Tx;
+use futures_util::FutureExt as _;
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use kontiki_broker::memory::{Purpose, Share};
-use tokio::sync::{mpsc, watch};
-use tokio::task::JoinSet;
+use tokio::sync::{mpsc, oneshot, watch};
 
 use super::assembly::{ContentHeader, FrameAssembler};
 use crate::channel::Channel;
@@ -62,7 +63,8 @@ pub(super) struct Channels {
     dirty: Vec<u16>,
     /// Total size of the messages whose bodies are incomplete.
     incomplete: Arc<Gauge>,
-    tasks: JoinSet<Option<u16>>,
+    /// The results of the channel tasks. Dropping one aborts its task.
+    tasks: FuturesUnordered<oneshot::Receiver<Option<u16>>>,
     /// Whether a content header waits for memory. If that is canceled, it must be handled again.
     pub(super) awaits_memory: bool,
     /// Whether the channels were [reopened](Self::reopen).
@@ -78,7 +80,7 @@ impl Channels {
             closing: Vec::new(),
             dirty: Vec::new(),
             incomplete: Gauge::new(conn.options.message_bytes_max.max(1 << 20) * INTERLEAVED_MAX),
-            tasks: JoinSet::new(),
+            tasks: FuturesUnordered::new(),
             awaits_memory: false,
             only_publishes: false,
         }
@@ -155,8 +157,8 @@ impl Channels {
         // `unconfirmed_bytes_max` first.
         let batches_max = self.conn.options.unconfirmed_bytes_max / COMMAND_BYTES * 2;
         let (sender, commands) = mpsc::channel(batches_max);
-        while self.tasks.try_join_next().is_some() {}
-        self.tasks.spawn(Channel::open(&self.conn, number, commands, share).run());
+        while self.tasks.next().now_or_never().flatten().is_some() {}
+        self.tasks.push(Channel::open(&self.conn, number, commands, share));
         sender
     }
 
@@ -327,7 +329,7 @@ impl Channels {
             slot.sender = mpsc::channel(1).0;
         }
         let mut unconfirmed = Vec::new();
-        while let Some(ended) = self.tasks.join_next().await {
+        while let Some(ended) = self.tasks.next().await {
             unconfirmed.extend(ended.ok().flatten());
         }
         unconfirmed
