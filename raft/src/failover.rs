@@ -86,6 +86,13 @@ impl RaftNode {
     }
 }
 
+/// Whether the link to the shard's leader has been down for long enough to start an election.
+pub(crate) fn has_lost_leader(shard: &Shard) -> bool {
+    let link = shard.role().leader.and_then(|leader| shard.0.links.get(leader.node()));
+    let lost_at = link.filter(|link| !link.is_up()).and_then(|link| *link.lost_at());
+    lost_at.is_some_and(|at| at.elapsed() >= shard.0.submitter.lease())
+}
+
 fn led_by(shard: &Shard, node: NodeId) -> bool {
     shard.role().leader.is_some_and(|leader| leader.node() == node)
 }

@@ -14,6 +14,9 @@ pub const PEER_WINDOW_BYTES: u32 = 16 << 20;
 /// Below this duration of a commit, batching small writes gains more than overlapping them.
 pub const SHORT_COMMIT: Duration = Duration::from_millis(5);
 
+/// A follower that gets entries in batches lacks up to this many, and is as fit to lead as another.
+pub const BATCHED_LAG_MAX: u64 = 160;
+
 /// Raft settings of one node. Times are in milliseconds and sizes in bytes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, DocumentedFields)]
 #[serde(deny_unknown_fields, default)]

@@ -17,7 +17,7 @@ use openraft::async_runtime::watch::WatchReceiver as _;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::mutant::{self, Mutant};
-use crate::options::Options;
+use crate::options::{BATCHED_LAG_MAX, Options};
 use crate::shard::Shard;
 use crate::syncs::{CHECK_INTERVAL, SyncMonitor};
 
@@ -182,7 +182,8 @@ impl StallGuard {
         let first =
             usize::try_from(self.shard.id().0).unwrap_or(0).checked_rem(candidates.len())?;
         candidates.rotate_left(first);
-        candidates.into_iter().max_by_key(matched).map(ReplicaId)
+        let enough = metrics.last_log_index.map(|last| last.saturating_sub(BATCHED_LAG_MAX));
+        candidates.into_iter().max_by_key(|id| matched(id).min(enough)).map(ReplicaId)
     }
 }
 

@@ -25,7 +25,8 @@ use crate::task_group::TaskGroup;
 
 /// The tasks of openraft that share their replica's [`TaskGroup`], by a part of the type name of
 /// their future, because openraft identifies them in no other way. Any other task runs alone:
-/// those of the state machine and of snapshots wait for the disk.
+/// those of the state machine and of snapshots wait for disk reads. The core can wait for a write
+/// to the page cache, but the others have no new work meanwhile.
 const GROUPED_TASKS: [&str; 6] = [
     "::RaftCore<",
     "::ReplicationCore<",
@@ -71,7 +72,7 @@ impl Supervisor {
         tokio::spawn(self.supervise(task).map(|it| it.unwrap_or_else(|it| resume_unwind(it))))
     }
 
-    /// Like [`Self::spawn`], for a task that never blocks its thread. The handle cannot abort it.
+    /// Like [`Self::spawn`], for a task that does not wait for disk reads. The handle cannot abort it.
     pub(crate) fn spawn_grouped<F>(&self, task: F) -> JoinHandle<F::Output>
     where
         F: Future + Send + 'static,

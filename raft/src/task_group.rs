@@ -15,7 +15,7 @@ use tokio::task::coop;
 
 /// Futures that share a Tokio task. They are polled in the order of their wake-ups.
 ///
-/// None of them may block its thread, because all others would wait. A panic drops them all.
+/// While one blocks its thread, all others wait. A panic drops them all.
 #[derive(Clone, Default)]
 pub struct TaskGroup(Arc<Mutex<RunQueue>>);
 
@@ -122,6 +122,14 @@ impl Future for GroupTask {
             member.state.is_queued.swap(false, Ordering::AcqRel);
             if member.future.as_mut().poll(&mut Context::from_waker(&member.waker)).is_ready() {
                 members.remove(&id);
+            } else if !coop::has_budget_remaining() {
+                member.waker.wake_by_ref();
+            }
+            // Tokio would defer these two wake-ups in a list that no other worker takes over, so
+            // the group would stop if this worker's next task stalled.
+            if !coop::has_budget_remaining() {
+                context.waker().wake_by_ref();
+                return Poll::Pending;
             }
         }
         *handle = None;

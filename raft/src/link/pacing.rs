@@ -22,6 +22,10 @@ const UNANNOUNCED_BYTES_MAX: usize = 32 << 10;
 /// A slower response has probably waited for a slow disk or link.
 const FAST_RESPONSE: Duration = Duration::from_millis(4);
 
+/// A spare gets this many bytes after [`FAST_RESPONSE`]. A write that suddenly needs it waits for
+/// their transfer and sync.
+const GATHERED_BYTES_MAX: u64 = 256 << 10;
+
 /// A follower counts as slow after this many slow responses in a row. Fewer may be a busy CPU.
 const SLOW_RESPONSES_MIN: u32 = 32;
 
@@ -85,11 +89,15 @@ impl Pacing {
         &mut self,
         now: Instant,
         last: u64,
+        unsent_bytes: impl FnOnce() -> u64,
         is_covered: impl FnOnce(u64) -> bool,
     ) -> Option<Instant> {
-        let due = self.sent_at + self.replication_linger;
+        let mut due = self.sent_at + self.replication_linger;
         if !self.is_spare || self.has_backlog || due <= now {
             return None;
+        }
+        if unsent_bytes() >= GATHERED_BYTES_MAX {
+            due = due.min(self.sent_at + FAST_RESPONSE);
         }
         if let Some((index, _)) = self.awaited.take_if(|(index, _)| is_covered(*index)) {
             self.covered = index;

@@ -12,11 +12,11 @@ use tokio::time::{Instant, timeout_at};
 
 use super::Shard;
 use crate::error::ControlError;
-use crate::reversion;
 use crate::supervisor::Runtime;
 use crate::types::{
     AppendRequest, AppendResult, CommittedLeaderId, Types, Vote, VoteRequest, VoteResponse,
 };
+use crate::{failover, reversion};
 
 /// A transfer on a full link is given up if its target lacks entries for this long.
 const TRANSFER_DRAIN_MAX: Duration = Duration::from_secs(10);
@@ -54,6 +54,10 @@ impl Shard {
             response.vote_granted &= late_leader.is_none() && !self.keeps_leading();
             if response.vote_granted && request.vote.leader_id.voted_for < self.replica().0 {
                 election.record_rival(&request);
+            }
+            if request.last_log_id < self.0.log.last_id() && failover::has_lost_leader(self) {
+                // The candidate was probably a spare. The next one's turn would begin later.
+                self.campaign().await;
             }
             Ok(response)
         } else {

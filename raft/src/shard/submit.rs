@@ -187,7 +187,7 @@ impl Submitter {
     }
 
     /// Returns the time after a quorum's last response for which openraft accepts writes.
-    pub(super) fn lease(&self) -> Duration {
+    pub(crate) fn lease(&self) -> Duration {
         self.0.lease
     }
 

@@ -73,3 +73,24 @@ fn the_end_of_the_runtime_drops_all_members() {
     });
     assert_eq!(Arc::strong_count(&resource), 1);
 }
+
+/// Tokio runs the task that a member has woken on the same worker, right after the group yields.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_group_without_budget_continues_while_its_worker_is_blocked() {
+    let ((wake, woken), (release, released)) = (oneshot::channel(), std::sync::mpsc::channel());
+    let (ready, is_ready) = oneshot::channel();
+    let blocker = tokio::spawn(async move {
+        ready.send(()).unwrap();
+        woken.await.unwrap();
+        released.recv_timeout(std::time::Duration::from_secs(20))
+    });
+    is_ready.await.unwrap();
+    TaskGroup::default().spawn(async move {
+        wake.send(()).unwrap();
+        for _ in 0..1_000 {
+            coop::consume_budget().await;
+        }
+        release.send(()).unwrap();
+    });
+    assert_eq!(blocker.await.unwrap(), Ok(()));
+}

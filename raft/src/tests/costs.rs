@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use kontiki_storage::id::NodeId;
 use tokio::runtime::{Builder, TaskMeta};
 use tokio::time::{Instant, sleep};
 
@@ -98,4 +99,22 @@ async fn the_state_machine_does_not_share_a_task_with_the_heartbeats() {
     let report = async move { sender.send(tokio::task::id()).unwrap() };
     raft.external_state_machine_request(move |_| Box::pin(report)).await.unwrap();
     assert_ne!(machine.await.unwrap(), core);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_spare_with_a_shorter_log_does_not_delay_a_failover() {
+    for spare in [1, 2] {
+        let nodes = cluster(3).await;
+        nodes[0].set_rates_to(&nodes[spare], UNLIMITED, 0);
+        write_steadily(&nodes[0], 3).await;
+        nodes[0].raft.shutdown().await;
+        // The pipes stay open, so the followers lose their links through a wrong address.
+        let peers =
+            |first: &str| (1..).map(NodeId).zip([first, "2", "3"].map(String::from)).collect();
+        nodes[2].raft.set_peers(&peers("2"));
+        nodes[1].raft.set_peers(&peers("3"));
+        let started = Instant::now();
+        nodes[3 - spare].shard.watch().wait_for(|role| role.ready).await.unwrap();
+        assert!(started.elapsed() < MS * 380, "{:?} with spare {spare}", started.elapsed());
+    }
 }

@@ -147,8 +147,7 @@ impl Output {
         self.deliveries.used() + self.responses.used()
     }
 
-    /// Writes what the socket takes at once. Returns whether that was everything. An error is left
-    /// to the connection's task, whose write fails too.
+    /// Writes what the socket takes at once. Returns whether that was everything.
     fn try_write(&self) -> bool {
         let Some((socket, waker)) = self.socket.get() else { return false };
         let Some(socket) = socket.upgrade() else { return false };
@@ -164,7 +163,16 @@ impl Output {
         };
         let mut context = Context::from_waker(waker);
         let polled = Pin::new(&mut *writer).poll_write_vectored(&mut context, &slices_of(&chunks));
-        let mut written = if let Poll::Ready(Ok(written)) = polled { written } else { 0 };
+        let mut written = match polled {
+            Poll::Ready(Ok(written)) => written,
+            Poll::Pending => 0,
+            // TLS may have taken some of the bytes, so they must not be written again.
+            Poll::Ready(Err(_)) => {
+                self.close();
+                self.aborted.notify_one();
+                return false;
+            }
+        };
         chunks.retain_mut(|Chunk { bytes, .. }| {
             let count = written.min(bytes.len());
             written -= count;
@@ -194,7 +202,7 @@ impl Output {
             biased;
             ended = self.write_all(socket, heartbeats) => ended,
             () = self.aborted.notified() => {
-                Err(io::Error::other("client is not reading and the node is low on memory"))
+                Err(io::Error::other("write failed, or client is not reading and memory is low"))
             }
         };
         *self.state() = OutputState { closed: true, ..OutputState::default() };

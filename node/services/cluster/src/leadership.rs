@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use kontiki_proto::node::Fitness;
-use kontiki_raft::{Shard, Status};
+use kontiki_raft::{BATCHED_LAG_MAX, Shard, Status};
 use kontiki_shards::boxed;
 use kontiki_state::catalog::plan;
 use kontiki_storage::id::{NodeId, ReplicaId};
@@ -13,9 +13,6 @@ use super::Cluster;
 use super::fitness::Rank;
 use super::leader::{CAUGHT_UP_LAG_MAX, lag};
 use super::peers::PeerTracker;
-
-/// A follower that works in batches lacks up to this many entries, and is as good as any other.
-const BATCHED_LAG_MAX: u64 = 16;
 
 impl Cluster {
     /// Returns this node's fitness as its peers should see it. Below the floor, it refuses reads,
@@ -171,7 +168,7 @@ mod tests {
             learners: Vec::new(),
             matched: vec![
                 (replica(2), LogIndex(5_000)),
-                (replica(3), LogIndex(4_990)),
+                (replica(3), LogIndex(4_900)),
                 (replica(4), LogIndex(10)),
             ],
             failed: false,

@@ -132,6 +132,9 @@ fn check_list_len(field: &str, count: u64) -> Result<(), Rejection> {
 
 /// The working context while one command changes a queue: the queue's state, its partition, and
 /// access to storage.
+///
+/// A command that changes the state must [finish](Self::finish) the update. Otherwise the change
+/// would be stored only on replicas whose write batch has another command for the queue.
 pub(crate) struct QueueUpdate<'a> {
     pub(crate) queue: &'a mut Queue,
     pub(crate) partition: &'a mut PartitionState,

@@ -194,7 +194,9 @@ where
     /// Returns the time until which this follower gets no entries because it is a spare.
     fn spare_due(&mut self, now: Instant) -> Option<Instant> {
         let (network, vote, last) = (self.network, self.vote?, *self.appended.borrow_and_update());
-        let due = self.pacing.paused_until(now, last, |index| network.is_covered(vote, index));
+        let unsent = || network.factory.log.bytes_after(self.sent_index).unwrap_or(u64::MAX);
+        let due =
+            self.pacing.paused_until(now, last, unsent, |index| network.is_covered(vote, index));
         due.filter(|_| !network.factory.progress.are_all_needed())
     }
 

@@ -14,13 +14,13 @@ const SMALL: Sent =
 fn only_a_spare_without_a_backlog_waits() {
     let now = Instant::now();
     let mut pacing = Pacing::new(MS * 3, MS * 20, now);
-    assert_eq!(pacing.paused_until(now, 0, |_| true), None);
+    assert_eq!(pacing.paused_until(now, 0, || 0, |_| true), None);
     pacing.set_spare(true);
     pacing.on_sent(SMALL, now + MS);
-    assert_eq!(pacing.paused_until(now + MS, 0, |_| true), Some(now + MS * 4));
-    assert_eq!(pacing.paused_until(now + MS * 4, 0, |_| true), None);
+    assert_eq!(pacing.paused_until(now + MS, 0, || 0, |_| true), Some(now + MS * 4));
+    assert_eq!(pacing.paused_until(now + MS * 4, 0, || 0, |_| true), None);
     pacing.on_sent(Sent { has_backlog: true, ..SMALL }, now + MS);
-    assert_eq!(pacing.paused_until(now + MS, 0, |_| true), None);
+    assert_eq!(pacing.paused_until(now + MS, 0, || 0, |_| true), None);
 }
 
 #[test]
@@ -29,7 +29,7 @@ fn a_spare_gets_an_entry_as_soon_as_the_other_followers_are_late_with_it() {
     let mut pacing = Pacing::new(MS * 40, MS * 150, start);
     pacing.set_spare(true);
     let mut pause = |ms, last, covered| {
-        let due = pacing.paused_until(start + MS * ms, last, |index| index <= covered);
+        let due = pacing.paused_until(start + MS * ms, last, || 0, |index| index <= covered);
         due.map(|due| (due - start).as_millis())
     };
     assert_eq!(pause(1, 1, 0), Some(5));
@@ -37,6 +37,15 @@ fn a_spare_gets_an_entry_as_soon_as_the_other_followers_are_late_with_it() {
     assert_eq!(pause(10, 2, 1), Some(14));
     assert_eq!(pause(12, 3, 1), Some(14), "a later entry does not postpone the earlier one");
     assert_eq!(pause(14, 3, 1), None);
+}
+
+#[test]
+fn a_spare_waits_only_briefly_for_a_large_batch() {
+    let now = Instant::now();
+    let mut pacing = Pacing::new(MS * 40, MS * 150, now);
+    pacing.set_spare(true);
+    let due = [255 << 10, 256 << 10].map(|bytes| pacing.paused_until(now, 0, || bytes, |_| true));
+    assert_eq!(due, [Some(now + MS * 40), Some(now + MS * 4)]);
 }
 
 #[test]

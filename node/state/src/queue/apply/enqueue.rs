@@ -376,7 +376,8 @@ pub(super) fn admit(
             continue;
         }
         // If the queue is full, old messages may be dropped to make room. Temporarily lower the end
-        // offset, so that the rest of the new batch is not dropped instead.
+        // offset, so that the rest of the new batch is not dropped instead. Removing a batch needs
+        // the true end, so that waits for `flush_settlements`.
         update.partition.log_end_offset = offset;
         if let Some(admission) = &mut admission {
             admission.before(update, &incoming)?;

@@ -36,6 +36,8 @@ const RECEIVE_GRACE: Duration = Duration::from_secs(2);
 /// left out: twice as long as their last receive took, within these limits.
 const LINGER_MIN: Duration = Duration::from_millis(100);
 const LINGER_MAX: Duration = Duration::from_secs(2);
+/// Receives whose durations differ by this much count as equally fast.
+const RECEIVE_JITTER: Duration = Duration::from_millis(10);
 /// Messages that no fetch has taken in this time return to their queue, without using a delivery.
 const HOLD: Duration = Duration::from_millis(200);
 /// The delay before a failure is reported, because a client repeats its fetch at once.
@@ -191,10 +193,15 @@ impl Consumer {
             }
         }
         // Otherwise, a slow member would only ever get the records of its fastest partition, and
-        // a fast one only a part of a response. A stalled backlog delays only one fetch.
+        // a fast one only a part of a response. A stalled backlog delays only one fetch, and
+        // one that stays much slower than the others delays none.
+        let fastest =
+            self.slots().values().filter(|it| it.is_ready()).map(|it| it.receive_time).min();
+        let keeps_up =
+            |it: &Slot| fastest.is_some_and(|time| it.receive_time <= 4 * time + RECEIVE_JITTER);
         let is_awaited = |it: &Slot| {
             let Phase::Receiving(since) = it.phase else { return false };
-            it.is_left_out || (it.has_backlog && since >= started)
+            it.is_left_out || (it.has_backlog && since >= started && keeps_up(it))
         };
         // The leases of the received messages must not end meanwhile.
         let limit = LINGER_MAX.min(self.lock_duration() / 4);
