@@ -31,6 +31,7 @@ use crate::accept::Acceptor;
 use crate::closing::StateWatch;
 use crate::connection::Connection;
 use crate::peer_info::PeerInfo;
+use crate::wakeups::absorb_self_wakes;
 
 /// Extra memory reserved for each HTTP connection, for hyper's buffers and one pending request.
 const CONNECTION_BYTES: usize = 16 << 10;
@@ -91,7 +92,8 @@ pub async fn serve(
                 let (handler, limits) = (Arc::clone(&handler), limits.clone());
                 let keeps_alive = limits.keep_alive_max.is_none_or(|max| connections.len() < max);
                 let stop = must_close(node.clone(), stopped.clone());
-                connections.spawn(serve_connection(connection, handler, limits, keeps_alive, stop));
+                let served = serve_connection(connection, handler, limits, keeps_alive, stop);
+                connections.spawn(absorb_self_wakes(served));
             }
             Some(_) = connections.join_next() => {}
             () = stop.wait_for(|stop| *stop).map(drop) => break,

@@ -10,6 +10,7 @@
 //! * [`authorization`]: credentials in the `authorization` header
 //! * [`browser`]: recognizes the requests of web pages
 //! * [`pipeline`]: pipelined requests, with responses in request or completion order
+//! * [`wakeups`]: avoids the scheduler when the task of a connection or stream wakes itself
 //! * [`consumer`]: credit and unsettled messages of a queue consumer
 //! * [`definitions`]: the gRPC calls that need the rules of other gateways
 //! * [`options`]: validation of settings
@@ -29,3 +30,4 @@ pub mod peer_info;
 pub mod pipeline;
 pub mod secret;
 pub mod tls;
+pub mod wakeups;

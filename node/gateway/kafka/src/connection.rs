@@ -24,6 +24,7 @@ use kontiki_gateway::peer_info::PeerInfo;
 use kontiki_gateway::pipeline::{
     self, PipelineHandler, PipelineLimits, RESPONSES_MAX, ResponseOrder,
 };
+use kontiki_gateway::wakeups::absorb_self_wakes;
 use tokio::io::{self, AsyncRead, AsyncWrite};
 use tokio::sync::{Notify, mpsc};
 
@@ -94,7 +95,7 @@ pub fn serve_connection(
     socket: Box<dyn Socket>,
     peer: PeerInfo,
 ) -> BoxFuture<'static, ()> {
-    Box::pin(serve(gateway, socket, peer))
+    Box::pin(absorb_self_wakes(serve(gateway, socket, peer)))
 }
 
 async fn serve(gateway: Arc<Gateway>, socket: Box<dyn Socket>, line: PeerInfo) {

@@ -31,6 +31,7 @@ use std::sync::Arc;
 
 use futures_util::stream::{self, StreamExt as _};
 use kontiki_broker::Session;
+use kontiki_gateway::wakeups::absorb_self_wakes;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
@@ -118,7 +119,8 @@ impl PersistentSubscriptions for Service {
         let (responses, receiver) = mpsc::channel(RESPONSES_MAX);
         let (turns, caller) = (Arc::clone(&self.turns), Caller::of(&request, &self.connections));
         let requests = request.into_inner().boxed();
-        tokio::spawn(read::serve(session, store, turns, caller, requests, responses));
+        let served = read::serve(session, store, turns, caller, requests, responses);
+        tokio::spawn(absorb_self_wakes(served));
         Ok(Response::new(ReceiverStream::new(receiver)))
     }
 

@@ -19,6 +19,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use kontiki_gateway::pipeline::RESPONSES_MAX;
+use kontiki_gateway::wakeups::absorb_self_wakes;
 use kontiki_grpc::Reservations;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -132,13 +133,13 @@ impl Streams for Service {
         let reservations = Reservations::from_extensions(request.extensions());
         let requests = request.into_inner();
         let (responses, receiver) = mpsc::channel(RESPONSES_MAX);
-        tokio::spawn(async move {
+        tokio::spawn(absorb_self_wakes(async move {
             let serving = batch::serve(&session, &gateway, requests, reservations, &responses);
             if let Err(error) = Box::pin(serving).await {
                 // The client may have disconnected.
                 let _ = responses.send(Err(error)).await;
             }
-        });
+        }));
         Ok(Response::new(ReceiverStream::new(receiver)))
     }
 }

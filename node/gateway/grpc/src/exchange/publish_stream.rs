@@ -16,6 +16,7 @@ use crate::deadline::Deadline;
 use crate::metering::Reservations;
 use crate::{Service, error};
 use kontiki_gateway::pipeline::{self, PipelineHandler, PipelineLimits, ResponseOrder};
+use kontiki_gateway::wakeups::absorb_self_wakes;
 
 /// Publishes until the client half-closes the stream or the node stops.
 pub(super) fn serve(
@@ -30,13 +31,13 @@ pub(super) fn serve(
         parts: service.options.stream_unanswered_messages_max,
         bytes: service.options.stream_unanswered_bytes_max,
     };
-    tokio::spawn(async move {
+    tokio::spawn(absorb_self_wakes(async move {
         let session = service.session.clone();
         let publisher = session.publisher();
         let handler = PublishHandler { service, publisher, deadline, reservations };
         let order = ResponseOrder::Arrival;
         pipeline::serve(requests, handler, error::stopped(&session), bounds, order, sender).await;
-    });
+    }));
     ReceiverStream::new(receiver)
 }
 

@@ -12,6 +12,7 @@ use kontiki_broker::Error;
 use kontiki_broker::fetch::{
     FetchPartition, FetchedPartition, Isolation, ReaderControl, ReaderOutput,
 };
+use kontiki_gateway::wakeups::absorb_self_wakes;
 use kontiki_proto::v1;
 use kontiki_proto::v1::fetch_stream_request::Request;
 use tokio::sync::mpsc;
@@ -86,7 +87,7 @@ fn start(
 ) -> Responses<v1::FetchStreamResponse> {
     let (responses, receiver) = mpsc::channel(RESPONSES_MAX);
     let (control, output) = service.session.reader(isolation);
-    tokio::spawn(async move {
+    tokio::spawn(absorb_self_wakes(async move {
         let wire = |error| service.wire_error(error);
         let stopped = service.session.stopped();
         let bytes_max = service.options.answer_bytes_max;
@@ -100,7 +101,7 @@ fn start(
             }
             () = serve(requests, (control, output), stopped, wire, sink) => {}
         }
-    });
+    }));
     ReceiverStream::new(receiver)
 }
 

@@ -15,6 +15,7 @@ use crate::deadline::Deadline;
 use crate::metering::Reservations;
 use crate::{Service, error};
 use kontiki_gateway::pipeline::{self, PipelineHandler, PipelineLimits, ResponseOrder};
+use kontiki_gateway::wakeups::absorb_self_wakes;
 
 /// Serves produce requests until the client half-closes the stream or the node stops.
 pub(super) async fn produce_stream(
@@ -32,10 +33,10 @@ pub(super) async fn produce_stream(
     let handler =
         ProduceHandler { service: service.clone(), deadline: call.deadline, reservations };
     let session = service.session.clone();
-    tokio::spawn(async move {
+    tokio::spawn(absorb_self_wakes(async move {
         let order = ResponseOrder::Completion;
         pipeline::serve(requests, handler, error::stopped(&session), bounds, order, sender).await;
-    });
+    }));
     Ok(ReceiverStream::new(receiver))
 }
 

@@ -8,6 +8,7 @@ use kontiki_broker::Error;
 use kontiki_broker::subscriptions::{
     POSITIONS_MAX, PartitionPosition, SubscribeParams, SubscriptionOutput, SubscriptionStream,
 };
+use kontiki_gateway::wakeups::absorb_self_wakes;
 use kontiki_proto::v1;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -53,12 +54,12 @@ pub(super) fn serve(
     requests: Requests<v1::SubscribeRequest>,
 ) -> ReceiverStream<Result<v1::SubscribeResponse, Status>> {
     let (responses, receiver) = mpsc::channel(RESPONSES_MAX);
-    tokio::spawn(async move {
+    tokio::spawn(absorb_self_wakes(async move {
         if let Err(error) = run(&service, requests, &responses).await {
             // The client may have disconnected.
             let _ = responses.send(Err(service.status(error))).await;
         }
-    });
+    }));
     ReceiverStream::new(receiver)
 }
 

@@ -13,6 +13,7 @@ use crate::deadline::Deadline;
 use crate::metering::Reservations;
 use crate::{Service, error};
 use kontiki_gateway::pipeline::{self, PipelineHandler, PipelineLimits, ResponseOrder};
+use kontiki_gateway::wakeups::absorb_self_wakes;
 
 /// Serves send requests until the client half-closes the stream or the node stops.
 pub(super) fn serve(
@@ -27,12 +28,12 @@ pub(super) fn serve(
         parts: service.options.stream_unanswered_messages_max,
         bytes: usize::MAX,
     };
-    tokio::spawn(async move {
+    tokio::spawn(absorb_self_wakes(async move {
         let session = service.session.clone();
         let handler = SendHandler { service, deadline, reservations };
         let order = ResponseOrder::Completion;
         pipeline::serve(requests, handler, error::stopped(&session), bounds, order, sender).await;
-    });
+    }));
     ReceiverStream::new(receiver)
 }
 

@@ -11,6 +11,7 @@ use futures_util::stream::{Stream, StreamExt as _};
 use kontiki_broker::queues::{Action, Attachment, FailureReason, Message, Settle};
 use kontiki_broker::{Error, Kind};
 use kontiki_gateway::consumer::{Consumer, ConsumerEvent, QueueOperations, SettleOutcome};
+use kontiki_gateway::wakeups::absorb_self_wakes;
 use kontiki_proto::v1;
 use kontiki_storage::id::NodeId;
 use prost::Message as _;
@@ -44,7 +45,7 @@ pub(super) fn serve(
     failure: impl Future<Output = Error> + Send + 'static,
 ) -> ReceiverStream<Result<Response, Status>> {
     let (responses, receiver) = mpsc::channel(RESPONSES_MAX);
-    tokio::spawn(async move {
+    tokio::spawn(absorb_self_wakes(async move {
         let session = service.session.clone();
         // This guard delays shutdown until the stream's leased messages are released.
         let shutdown_guard = session.shutdown_guard();
@@ -60,7 +61,7 @@ pub(super) fn serve(
             }
         };
         stream.run(session.clone(), requests, ended, shutdown_guard).await;
-    });
+    }));
     ReceiverStream::new(receiver)
 }
 
