@@ -161,11 +161,14 @@ pub(crate) struct Attachments {
     all: Mutex<ByShard>,
     /// Whether a consumer has received messages since the last heartbeat.
     pub(super) is_delivering: AtomicBool,
+    /// Notified when that becomes true.
+    pub(super) first_delivery: Notify,
 }
 
 impl Attachments {
     pub(crate) fn new(random: [u8; 16]) -> Self {
-        Self { gateway: random_key(random), all: Mutex::default(), is_delivering: false.into() }
+        let (all, is_delivering, first_delivery) = Default::default();
+        Self { gateway: random_key(random), all, is_delivering, first_delivery }
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, ByShard> {

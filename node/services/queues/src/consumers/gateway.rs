@@ -243,7 +243,9 @@ impl Queues {
                 return Err(detached_error());
             }
             consumer.state().unseen_from = last + 1;
-            self.attachments.is_delivering.store(true, Ordering::Relaxed);
+            if !self.attachments.is_delivering.swap(true, Ordering::Relaxed) {
+                self.attachments.first_delivery.notify_one();
+            }
             Ok(received)
         };
         let error = match checked.await {
@@ -361,9 +363,20 @@ pub(crate) async fn send_heartbeats(queues: &Arc<Queues>) {
         let heartbeat_at = Instant::now() + GATEWAY_HEARTBEAT_INTERVAL;
         let mut is_due = false;
         while !is_due {
-            tokio::time::sleep(GATEWAY_HEARTBEAT_INTERVAL / STALL_CHECKS).await;
-            is_due = Instant::now() >= heartbeat_at;
-            if is_due || was_delivering || is_delivering.load(Ordering::Relaxed) {
+            let is_active = || was_delivering || is_delivering.load(Ordering::Relaxed);
+            if !is_active() {
+                tokio::select! {
+                    biased;
+                    () = tokio::time::sleep_until(heartbeat_at) => is_due = true,
+                    () = queues.attachments.first_delivery.notified() => {}
+                    Ok(()) = catalog.changed() => catalog.mark_changed(),
+                }
+            }
+            if !is_due {
+                tokio::time::sleep(GATEWAY_HEARTBEAT_INTERVAL / STALL_CHECKS).await;
+                is_due = Instant::now() >= heartbeat_at;
+            }
+            if is_due || is_active() {
                 return_stalled(queues);
             }
             // One scan for all recent changes costs less than waking every consumer for each.
