@@ -405,6 +405,11 @@ impl Broker {
         self.cluster.is_removed()
     }
 
+    /// Waits until [`is_removed`](Self::is_removed) has this value.
+    pub async fn await_removed(&self, is_removed: bool) {
+        self.cluster.await_removed(is_removed).await;
+    }
+
     /// Records whether this node is removed. Returns whether that is a change.
     pub fn set_removed(&self, is_removed: bool) -> bool {
         self.node().set_removed(is_removed)

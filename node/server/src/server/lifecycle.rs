@@ -28,8 +28,6 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// The longest time for which a listener's calls in flight delay the shutdown.
 const CALLS_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The interval between checks whether the node has been removed from its cluster.
-const REMOVAL_CHECK: Duration = Duration::from_millis(250);
 /// After a node is removed from the cluster, its client ports stay open for this long, so that it
 /// can still answer the request that removed it.
 const REMOVAL_GRACE: Duration = Duration::from_secs(2);
@@ -196,12 +194,13 @@ async fn delay_shutdown(broker: Broker) -> std::convert::Infallible {
 
 /// Sends the clients of a removed node to other nodes.
 async fn drain_while_removed(broker: Broker) {
+    let mut is_removed = false;
     loop {
-        tokio::time::sleep(REMOVAL_CHECK).await;
-        if broker.is_removed() {
+        broker.await_removed(!is_removed).await;
+        if !is_removed {
             tokio::time::sleep(REMOVAL_GRACE).await;
         }
-        let is_removed = broker.is_removed();
+        is_removed = broker.is_removed();
         if broker.set_removed(is_removed) {
             let open = !is_removed;
             tracing::info!(open, "client ports opened or closed after a membership change");

@@ -499,10 +499,11 @@ impl Cluster {
         }
         match self.cluster_id() {
             Some(id) if id == request.cluster_id => {
-                let mut standing = self.member_state();
-                if *standing == MemberState::Removed {
-                    *standing = MemberState::Invited;
-                }
+                self.0.member_state.send_modify(|state| {
+                    if *state == MemberState::Removed {
+                        *state = MemberState::Invited;
+                    }
+                });
             }
             Some(id) => {
                 let expected =

@@ -175,7 +175,7 @@ impl Cluster {
     /// # Errors
     /// The human-readable reason why the node is not ready.
     pub fn is_ready(&self) -> Result<(), String> {
-        if *self.member_state() == MemberState::Removed {
+        if self.member_state() == MemberState::Removed {
             return Err(REMOVED.to_owned());
         }
         if self.cluster_id().is_none() {

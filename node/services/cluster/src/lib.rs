@@ -58,7 +58,7 @@ use kontiki_state::catalog::{Catalog, Command, DiskId, NodeSpec, Reply};
 use kontiki_storage::Engine;
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 use serde::{Deserialize, Serialize};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 pub use self::add_shards::{AddShards, AddedShards};
@@ -237,7 +237,7 @@ struct Inner {
     applied: lag::AppliedHistory,
     autopilot: autopilot::Autopilot,
     health: health::Health,
-    member_state: Mutex<MemberState>,
+    member_state: watch::Sender<MemberState>,
     /// The reason why the node has not joined a cluster yet, or that has not reached the floor.
     wait_reason: Mutex<String>,
     /// Whether the replicas on disk have been opened, or are being opened.
@@ -281,7 +281,7 @@ impl Cluster {
             applied: lag::AppliedHistory::default(),
             autopilot: autopilot::Autopilot::default(),
             health: health::Health::new(node),
-            member_state: Mutex::new(MemberState::Unknown),
+            member_state: watch::Sender::new(MemberState::Unknown),
             wait_reason: Mutex::new("the node has just started".to_owned()),
             opened: AtomicBool::new(false),
             started: AtomicBool::new(false),
@@ -325,7 +325,7 @@ impl Cluster {
             if self.check_member_state() {
                 return Ok(true);
             }
-            if *self.member_state() != MemberState::Removed {
+            if self.member_state() != MemberState::Removed {
                 self.check(&mut peers).await;
             }
             let wait = tokio::time::sleep(self.0.options.check_interval());

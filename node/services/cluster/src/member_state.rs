@@ -4,8 +4,6 @@
 //! A node discards its data when it rejoins, because it would otherwise vote with outdated Raft
 //! state. Nothing is lost: its replicas moved to other nodes before it was removed.
 
-use std::sync::MutexGuard;
-
 use kontiki_state::catalog::NodeState;
 use kontiki_storage::id::ShardId;
 
@@ -35,14 +33,21 @@ pub(crate) const REMOVED: &str = "this node has been removed from the cluster: s
                                   `kontiki cluster add-node` to rejoin it without its data";
 
 impl Cluster {
-    pub(crate) fn member_state(&self) -> MutexGuard<'_, MemberState> {
-        self.0.member_state.lock().expect("nothing panics under this lock")
+    pub(crate) fn member_state(&self) -> MemberState {
+        *self.0.member_state.borrow()
     }
 
     /// Whether this node has been removed from its cluster and not invited again.
     #[must_use]
     pub fn is_removed(&self) -> bool {
-        *self.member_state() == MemberState::Removed
+        self.member_state() == MemberState::Removed
+    }
+
+    /// Waits until [`is_removed`](Self::is_removed) has this value.
+    pub async fn await_removed(&self, is_removed: bool) {
+        let mut states = self.0.member_state.subscribe();
+        // The sender lives as long as `self`.
+        let _ = states.wait_for(|state| (*state == MemberState::Removed) == is_removed).await;
     }
 
     /// Checks whether this node is still a cluster member. Returns whether it must discard its data
@@ -58,16 +63,16 @@ impl Cluster {
             own.is_some_and(|own| own.state == NodeState::Removed && own.spec.disk == disk)
         });
         let removed = listed_as_removed || self.is_reported_removed();
-        let mut member_state = self.member_state();
-        match (*member_state, removed) {
+        // Other tasks change only the state `Removed`, which this never overwrites.
+        match (self.member_state(), removed) {
             (MemberState::Invited, _) => return true,
             (MemberState::Unknown, true) if self.0.options.rejoin => return true,
             (MemberState::Unknown, false) if self.is_catalog_member() => {
-                *member_state = MemberState::Member
+                self.0.member_state.send_replace(MemberState::Member);
             }
             (MemberState::Unknown | MemberState::Member, true) => {
                 tracing::warn!("{REMOVED}");
-                *member_state = MemberState::Removed;
+                self.0.member_state.send_replace(MemberState::Removed);
             }
             (MemberState::Unknown | MemberState::Member, false) | (MemberState::Removed, _) => {}
         }
@@ -108,7 +113,7 @@ impl Cluster {
         let identity = Identity::new(self.0.node, (self.0.random)());
         identity.store(self.0.engine.as_ref()).await.map_err(|error| internal(&error))?;
         *self.lock_identity() = identity;
-        *self.member_state() = MemberState::Unknown;
+        self.0.member_state.send_replace(MemberState::Unknown);
         Ok(())
     }
 }
