@@ -21,7 +21,7 @@ use kontiki_shards::{Code, Error, Kind};
 use kontiki_state::partition::PartitionState;
 use kontiki_state::partition::read as partitions;
 use kontiki_state::queue::read::{self as rows, MessageState};
-use kontiki_state::queue::{Acquire, Command, Reply, Totals};
+use kontiki_state::queue::{Acquire, Command, ConsumerSummary, Reply, Totals};
 use kontiki_storage::View;
 use kontiki_storage::id::{NodeId, Offset, PartitionId};
 use kontiki_storage::key::Space;
@@ -92,9 +92,8 @@ impl Queues {
         partition: &PartitionState,
     ) -> Result<Option<QueueCounts>, kontiki_storage::Error> {
         let (view, space) = replica.view();
-        let counts = count(view.as_ref(), space, queue, partition)?;
-        let consumers = consumers_of(self, replica, queue);
-        Ok(counts.map(|counts| QueueCounts { consumers, ..counts }))
+        let found = count(view.as_ref(), space, queue, partition)?;
+        Ok(found.map(|found| with_consumers(self, replica, queue, found)))
     }
 }
 
@@ -498,27 +497,33 @@ async fn counts(
     let (shard, time_ms) = (reading.replica.id(), reading.replica.time_ms());
     let parts = states.into_iter().zip(found).zip(ids).map(|((state, counts), id)| {
         let counts = state.and_then(|_| counts.ok_or_else(deleted_error));
-        let consumers = consumers_of(queues, reading.replica, PartitionId(*id));
-        let complete = |counts: QueueCounts| {
+        let complete = |found| {
+            let counts = with_consumers(queues, reading.replica, PartitionId(*id), found);
             let samples = queues.trends.samples((shard, PartitionId(*id)), time_ms, &counts);
-            QueueCounts { consumers, samples, ..counts }
+            QueueCounts { samples, ..counts }
         };
         counts.map(complete).into()
     });
     Ok(Response::Queues(parts.collect()).into())
 }
 
-fn consumers_of(queues: &Queues, replica: &Shard, queue: PartitionId) -> QueueConsumers {
-    let ConsumerStats { consumers, active, breaker } = leader::stats(queues, replica, queue);
+fn with_consumers(
+    queues: &Queues,
+    replica: &Shard,
+    queue: PartitionId,
+    (counts, summary): (QueueCounts, ConsumerSummary),
+) -> QueueCounts {
+    let ConsumerStats { consumers, active, breaker } =
+        leader::stats(queues, replica, queue, summary);
     let (active, breaker) = (active.map(|id| id.to_string()), breaker.number());
-    QueueConsumers { count: consumers, active, breaker }
+    QueueCounts { consumers: QueueConsumers { count: consumers, active, breaker }, ..counts }
 }
 
 fn count_queue(
     view: &dyn View,
     space: Space,
     queue: PartitionId,
-) -> StorageResult<Option<QueueCounts>> {
+) -> StorageResult<Option<(QueueCounts, ConsumerSummary)>> {
     let Some(partition) = partitions::partition(view, space, queue)? else { return Ok(None) };
     count(view, space, queue, &partition)
 }
@@ -529,14 +534,19 @@ fn count(
     space: Space,
     queue: PartitionId,
     partition: &PartitionState,
-) -> StorageResult<Option<QueueCounts>> {
+) -> StorageResult<Option<(QueueCounts, ConsumerSummary)>> {
     let state = rows::queue(view, space, queue)?.filter(|state| !state.consumers.is_closed);
     let Some(state) = state else { return Ok(None) };
-    let oldest = rows::batches(view, space, queue, state.live_from(partition), 1)?;
+    // `partition` may be older than `state`.
+    let oldest = if partition.batches == 0 && state.unsettled == 0 {
+        Vec::new()
+    } else {
+        rows::batches(view, space, queue, state.live_from(partition), 1)?
+    };
     let counts = state.counts();
     let Totals { enqueued, acquired, acknowledged, leases_ended, dropped, .. } = state.totals;
     let Totals { moved, purged, duplicates, failed, processing_ms, timed, .. } = state.totals;
-    Ok(Some(QueueCounts {
+    let counts = QueueCounts {
         available: counts.available,
         leased: counts.leased,
         scheduled: counts.scheduled,
@@ -561,5 +571,6 @@ fn count(
         samples: Vec::new(),
         message_bytes: [state.bytes, state.leased_bytes],
         limit_usage: partition.kind.queue().map(|settings| state.limit_usage(settings).into()),
-    }))
+    };
+    Ok(Some((counts, state.consumers)))
 }

@@ -270,15 +270,18 @@ pub(crate) async fn serve_heartbeat(
 }
 
 /// Returns the consumer statistics of a queue that this node leads.
-pub(crate) fn stats(queues: &Queues, leader: &Shard, queue: PartitionId) -> ConsumerStats {
+pub(crate) fn stats(
+    queues: &Queues,
+    leader: &Shard,
+    queue: PartitionId,
+    summary: ConsumerSummary,
+) -> ConsumerStats {
     let known = queues.consumers.tracker_on(leader.id(), queue).map(|tracker| {
         let registry = tracker.lock_term(leader.role().term);
         (registry.breaker_state(Instant::now()), registry.contains(""))
     });
     let (breaker, has_anonymous) = known.unwrap_or_default();
     let (view, space) = leader.view();
-    let state = rows::queue(view.as_ref(), space, queue).ok().flatten();
-    let summary = state.map(|it| it.consumers).unwrap_or_default();
     let is_owned = summary.count > 0 && queues.queue_settings(queue).is_some_and(|it| it.exclusive);
     let active =
         summary.active.and_then(|key| rows::consumer(view.as_ref(), space, queue, key).ok()?);

@@ -197,7 +197,7 @@ impl Gauges {
             let (waiting, since_ms) = uncopied.get(queue).copied().unwrap_or_default();
             let since_ms = oldest.iter().map(|batch| batch.row.append_time).chain(since_ms).min();
             let oldest_ms = since_ms.map_or(0, |since_ms| shard.time_ms() - since_ms);
-            let known = leader::stats(queues, shard, *queue);
+            let known = leader::stats(queues, shard, *queue, state.consumers);
             let counts = state.counts();
             Some(QueueSample {
                 queue: name,
