@@ -13,6 +13,9 @@ BIN := $(CARGO_TARGET_DIR)/bin
 RELEASE := KONTIKI_BIN=$(CARGO_TARGET_DIR)/release/kontiki
 # A separate build keeps the simulator's deliberate bugs out of the server. It needs Linux.
 BUILD_SIMULATOR := [ "$$(uname -s)" != Linux ] || scripts/build release kontiki-sim
+# The release build with a profile-guided code layout. It is tested only on x86-64 Linux.
+LAYOUT := $(CARGO_TARGET_DIR)/release/kontiki-layout
+HAS_LAYOUT := $(filter Linux-x86_64,$(shell uname -s)-$(shell uname -m))
 
 # The output directory of `make release`.
 DIST ?= $(CARGO_TARGET_DIR)/dist
@@ -47,6 +50,16 @@ build: ## Compile the fully optimized binary
 	@scripts/prepare release
 	@scripts/build release
 
+.PHONY: layout
+layout: ## Build release/kontiki-layout: the release build with a profile-guided code layout
+	$(if $(HAS_LAYOUT),,$(error the layout is optimized only on x86-64 Linux))
+	@scripts/prepare layout
+	@scripts/build release
+	@scripts/cargo rustc --locked --release -p kontiki --bin kontiki -- -Clink-arg=-Wl,--emit-relocs
+	@cp $(CARGO_TARGET_DIR)/release/kontiki $(LAYOUT).input
+	@scripts/build release
+	@scripts/layout $(LAYOUT).input $(LAYOUT)
+
 .PHONY: package
 package: ## Build a .deb package and a tarball
 	@scripts/prepare package
@@ -55,11 +68,11 @@ package: ## Build a .deb package and a tarball
 	@$(RELEASE) scripts/package
 
 .PHONY: release
-release: ## Build the files of a release for this machine in DIST
+release: $(if $(HAS_LAYOUT),layout) ## Build the files of a release for this machine in DIST
 	@scripts/prepare package
 	@scripts/build release
 	@$(BUILD_SIMULATOR)
-	@$(RELEASE) scripts/release "$(DIST)"
+	@$(if $(HAS_LAYOUT),KONTIKI_BIN=$(LAYOUT),$(RELEASE)) scripts/release "$(DIST)"
 
 .PHONY: test-release
 test-release: ## Test the files in DIST, and the upgrade from the previous release; EARLIER=BINARY
