@@ -14,7 +14,17 @@ from statistics import median
 
 from _clusters import Cluster
 from _delays import Delays
-from _processes import CACHE, HERE, KAFKA_TOOLS, PERF_TEST, cpu_seconds, java, proportional_mib, run
+from _processes import (
+    CACHE,
+    HERE,
+    KAFKA_TOOLS,
+    PERF_TEST,
+    cpu_seconds,
+    java,
+    machine_cpu_seconds,
+    proportional_mib,
+    run,
+)
 from harness import Failure, Word
 
 CLIENT = CACHE / "target/release/kontiki-compare"
@@ -35,6 +45,8 @@ class Sample:
     figures: dict[str, float]
     broker_cpu: float
     client_cpu: float
+    # All processes and the kernel's threads, which do part of a sync.
+    machine_cpu: float
     # The average number of cores that the nodes and the client have used.
     cores: float
 
@@ -50,12 +62,14 @@ class Meter:
     syncs: int = 0
     broker_s: float = 0
     client_s: float = 0
+    machine_s: float = 0
     seconds: float = 0
     count: int = 0
 
     def add_counters(self, sign: int) -> None:
         self.broker_s += sign * cpu_seconds(self.node_pids)
         self.client_s += sign * cpu_seconds([self.client_pid])
+        self.machine_s += sign * machine_cpu_seconds()
         if self.delays:
             self.delays_s += sign * self.delays.cpu_seconds()
             self.syncs += sign * self.delays.syncs.value
@@ -74,9 +88,10 @@ class Meter:
         own = {"rate": self.count / self.seconds, "mib": proportional_mib(self.node_pids)}
         if self.delays:
             own |= {"syncs": self.syncs / self.count, "delay_cores": self.delays_s / self.seconds}
-        broker, client = (1e6 * it / self.count for it in (self.broker_s, self.client_s))
+        totals = self.broker_s, self.client_s, self.machine_s
+        broker, client, machine = (1e6 * it / self.count for it in totals)
         cores = (self.broker_s + self.client_s) / self.seconds
-        return Sample(own | figures, broker, client, cores)
+        return Sample(own | figures, broker, client, machine, cores)
 
 
 class Program:
@@ -220,6 +235,7 @@ class JavaTools:
         """Runs a workload for a fixed time. A latency is the median of those of its seconds."""
         program, name = self.start(tool), next(NAMES)
         last = max(load["ms"] // 1000, SKIPPED_SECONDS + 1)
+        arguments = arguments.replace("RATE", f"{load['rate'] / load.get('producers', 1):g}")
         if tool == "PerfTest":
             uris = ",".join(f"amqp://{it}" for it in cluster.addresses("amqp").split(","))
             words = f"--uris {uris} --time {last + 1} {arguments.replace('NAME', name)}"
@@ -241,8 +257,9 @@ class JavaTools:
                         meter.end(sum(rates), len(rates))
         if len(seconds) < last:
             raise Failure(f"{tool} did not report {last} seconds:\n{output[-2000:]}")
-        for number in range(1, load.get("queues", 0) + 1):
-            run(*client_command(cluster, "amqp", f"{name}-{number}", "discard", {}))
+        if cluster.is_kept:
+            for number in range(1, load.get("queues", 0) + 1):
+                run(*client_command(cluster, "amqp", f"{name}-{number}", "discard", {}))
         p50, p99 = (median(it[at] for it in seconds[SKIPPED_SECONDS:]) / 1000 for at in (1, 2))
         return meter.sample(p50=p50, p99=p99)
 

@@ -29,13 +29,13 @@ IDLE_WINDOW_S, IDLE_CPU_SHARE, IDLE_WAIT_MAX_S = 0.1, 0.2, 3
 
 
 class Cluster:
-    """A cluster that is running only during its turn."""
+    """A cluster that is running only during its samples."""
 
     # The offset of each protocol's port among a node's ports.
     protocols: Mapping[str, int]
     # The offsets of the ports on which nodes connect to each other.
     peer_offsets: tuple[int, ...] = (1,)
-    # Whether it is paused between its turns, instead of being started again.
+    # Whether it is paused between its samples, instead of being replaced by a new one.
     is_kept = False
 
     def __init__(self, folder: Path, base_port: int) -> None:

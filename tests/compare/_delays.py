@@ -31,12 +31,14 @@ NETLINK_NETFILTER, NFQNL_MSG_CONFIG, NFQNL_MSG_VERDICT_BATCH = 12, 2, 3
 NFNL_SUBSYS_QUEUE, NFQA_VERDICT_HDR, NF_ACCEPT = 3, 2, 1
 # From linux/seccomp.h.
 NOTIF_RECV, NOTIF_SEND, NOTIF_BYTES = 0xC050_2100, 0xC018_2101, 80
-RET_ALLOW, RET_USER_NOTIF, RET_SUCCESS = 0x7FFF_0000, 0x7FC0_0000, 0x0005_0000
+RET_ALLOW, RET_USER_NOTIF, RET_ERRNO = 0x7FFF_0000, 0x7FC0_0000, 0x0005_0000
 SET_MODE_FILTER, NEW_LISTENER, WAIT_KILLABLE_RECV = 1, 8, 32
-SECCOMP, FSYNC, FDATASYNC, MSYNC, OPENAT, PWRITEV2 = {
-    "x86_64": (317, 74, 75, 26, 257, 328),
-    "aarch64": (277, 82, 83, 227, 56, 287),
-}.get(platform.machine(), (-1,) * 6)
+SECCOMP, FSYNC, FDATASYNC, MSYNC, OPENAT, PWRITEV2, PRCTL = {
+    "x86_64": (317, 74, 75, 26, 257, 328, 157),
+    "aarch64": (277, 82, 83, 227, 56, 287, 167),
+}.get(platform.machine(), (-1,) * 7)
+# The operations of a filter, from linux/bpf_common.h.
+LOAD, IF_EQUAL, IF_SET, FINISH = 0x20, 0x15, 0x45, 0x06
 # The calls that sync only with a flag: the index of the argument, and the flags. seccomp cannot
 # see a descriptor's flags, so a file with O_SYNC or O_DSYNC is delayed when it is opened.
 SYNC_FLAGS = {
@@ -73,24 +75,27 @@ def hold_packets(ports: Iterable[int]) -> socket.socket:
     return queue
 
 
-def hold_syncs() -> int:
-    """Returns a descriptor that receives the syncs of this process and its future children."""
-    load, if_equal, if_set, finish = 0x20, 0x15, 0x45, 0x06
-    hold, allow = (finish, 0, 0, RET_USER_NOTIF), (finish, 0, 0, RET_ALLOW)
-    rules = [(load, 0, 0, 0)]
-    # Kafka follows each msync with an fsync of the same file. The pair is delayed only once.
-    rules += [(if_equal, 0, 1, MSYNC), (finish, 0, 0, RET_SUCCESS)]
-    for call in FSYNC, FDATASYNC:
-        rules += [(if_equal, 0, 1, call), hold]
-    for call, (argument, flags) in SYNC_FLAGS.items():
-        rules += [(if_equal, 0, 4, call), (load, 0, 0, 16 + 8 * argument)]
-        rules += [(if_set, 0, 1, flags), hold, allow]
-    rules.append(allow)
+def add_filter(rules: list[tuple[int, int, int, int]], flags: int = 0) -> int:
+    """Applies a seccomp filter to this process and its future children."""
     code = ctypes.create_string_buffer(b"".join(struct.pack("HBBi", *it) for it in rules))
     program = struct.pack("HP", len(rules), ctypes.addressof(code))
-    # Without the second flag, each of Go's preemption signals would restart the delay.
-    flags = NEW_LISTENER | WAIT_KILLABLE_RECV
     return checked("seccomp", LIBC.syscall(SECCOMP, SET_MODE_FILTER, flags, program))
+
+
+def hold_syncs() -> int:
+    """Returns a descriptor that receives the syncs of this process and its future children."""
+    hold, allow = (FINISH, 0, 0, RET_USER_NOTIF), (FINISH, 0, 0, RET_ALLOW)
+    rules = [(LOAD, 0, 0, 0)]
+    # Kafka follows each msync with an fsync of the same file. The pair is delayed only once.
+    rules += [(IF_EQUAL, 0, 1, MSYNC), (FINISH, 0, 0, RET_ERRNO | 0)]
+    for call in FSYNC, FDATASYNC:
+        rules += [(IF_EQUAL, 0, 1, call), hold]
+    for call, (argument, flags) in SYNC_FLAGS.items():
+        rules += [(IF_EQUAL, 0, 4, call), (LOAD, 0, 0, 16 + 8 * argument)]
+        rules += [(IF_SET, 0, 1, flags), hold, allow]
+    rules.append(allow)
+    # Without the second flag, each of Go's preemption signals would restart the delay.
+    return add_filter(rules, NEW_LISTENER | WAIT_KILLABLE_RECV)
 
 
 class Delays:

@@ -27,6 +27,8 @@ UNUSED_GROUPS = (
 )
 KAFKA_TOOLS = (f"org.apache.kafka:kafka-tools:{KAFKA_VERSION}", *UNUSED_GROUPS)
 PERF_TEST = (f"com.rabbitmq:perf-test:{PERF_TEST_VERSION}",)
+# The process ids of the loops that `idle_polling` runs.
+IDLE_LOOPS: set[int] = set()
 
 
 def progress(text: str) -> None:
@@ -90,6 +92,14 @@ def cpu_seconds(pids: Iterable[int]) -> float:
     return sum(time.clock_gettime(~pid << 3 | 2) for pid in pids)
 
 
+def machine_cpu_seconds() -> float:
+    """Returns the time for which the cores were not idle, from an arbitrary origin."""
+    # A tickless kernel measures the idle time, but only samples the other columns.
+    idle_ticks = sum(map(int, Path("/proc/stat").read_text().split()[4:6]))
+    idle_s = idle_ticks / os.sysconf("SC_CLK_TCK") + cpu_seconds(IDLE_LOOPS)
+    return time.monotonic() * (os.cpu_count() or 1) - idle_s
+
+
 def steal_seconds() -> float:
     """Returns the time for which the average virtual core has waited for its host."""
     ticks = int(Path("/proc/stat").read_text().split()[8])
@@ -104,6 +114,8 @@ def idle_polling() -> Iterator[None]:
             command = ["sh", "-c", "while kill -0 $PPID; do :; done"]
             loop = stack.enter_context(subprocess.Popen(command))
             stack.callback(loop.kill)
+            IDLE_LOOPS.add(loop.pid)
+            stack.callback(IDLE_LOOPS.remove, loop.pid)
             os.sched_setaffinity(loop.pid, {core})
             os.sched_setscheduler(loop.pid, os.SCHED_IDLE, os.sched_param(0))
         yield

@@ -53,7 +53,8 @@ def comparisons(row: Row, figure: str, samples: Samples) -> Iterator[list[str]]:
     if not (ours := figures(row.name, "kontiki")):
         return
     own_target = row.p99_target if figure == "p99" else None
-    peers = [*((it, own_target or target) for it, target in row.peers.items()), ("other", 1)]
+    peers = [(it, target and (own_target or target)) for it, target in row.peers.items()]
+    peers.append(("other", 1))
     others = [(TITLES[it], figures(row.name, it), target) for it, target in peers]
     if row.baseline:
         name, limit = row.baseline
@@ -86,17 +87,26 @@ def event_comparisons(events: Events) -> Iterator[list[str]]:
             ]
 
 
+def cpu_cells(field: str, ours: Mapping[int, Sample], theirs: Mapping[int, Sample]) -> list[str]:
+    """Returns a system's CPU time, and Kontiki's divided by it in the same rounds."""
+    times = {n: getattr(sample, field) for n, sample in theirs.items()}
+    ratios = [getattr(ours[n], field) / it for n, it in times.items() if n in ours and it > 0]
+    return [spread(times.values()), spread(ratios) if ratios and ours is not theirs else ""]
+
+
 def costs(row: Row, samples: Samples) -> Iterator[list[str]]:
-    title = row.title.rpartition(":")[0]
+    title, ours = row.title.rpartition(":")[0], samples.get((row.name, "kontiki"), {})
     for system in TITLES:
-        if rounds := samples.get((row.name, system), {}).values():
+        if theirs := samples.get((row.name, system)):
+            rounds = theirs.values()
             cores = f"{median(it.cores for it in rounds):.1f}"
             if delay_cores := median(it.figures.get("delay_cores", 0) for it in rounds):
                 cores += f", and {delay_cores:.2f} for the delays"
             yield [
                 title,
                 TITLES[system],
-                spread(it.broker_cpu for it in rounds),
+                *cpu_cells("broker_cpu", ours, theirs),
+                *cpu_cells("machine_cpu", ours, theirs),
                 spread(it.client_cpu for it in rounds),
                 cores,
             ]
@@ -109,5 +119,6 @@ def report(rows: list[Row], samples: Samples, events: Events) -> str:
     results += event_comparisons(events)
     cpu = [cells for row in rows for cells in costs(row, samples)]
     compared = ["workload", "Kontiki", "compared with", "its result", "ratio", "target"]
-    used = ["workload", "system", "nodes: CPU µs/message", "client: CPU µs/message"]
-    return f"{table(compared, results)}\n{table([*used, 'busy cores'], cpu)}"
+    used = ["workload", "system", "nodes: CPU µs/message", "ratio"]
+    used += ["machine: CPU µs/message", "ratio", "client: CPU µs/message", "busy cores"]
+    return f"{table(compared, results)}\n{table(used, cpu)}"

@@ -24,7 +24,8 @@ class Row:
     figures: tuple[str, ...] = ("rate",)
     # Another row of Kontiki to compare with, and the target.
     baseline: tuple[str, float] | None = None
-    # The Java tool's arguments for a workload that runs for a fixed time. NAME is its object.
+    # The Java tool's arguments for a workload that runs for a fixed time. NAME is its object, and
+    # RATE is each producer's share of the load's rate.
     arguments: str = ""
     # The target for the 99th percentile, if it differs from that in `peers`.
     p99_target: float | None = None
@@ -42,19 +43,19 @@ def drain(name: str, title: str, peers: Mapping[str, float | None], **load: int)
     return Row(name, f"drain {title}: messages/s", "amqp", "drain", load, peers)
 
 
-def queues(name: str, title: str, count: int, arguments: str, size: int = 1024) -> Row:
+def queues(name: str, title: str, arguments: str, size: int = 1024, **load: int) -> Row:
     """Returns a workload of PerfTest whose clients use all three nodes."""
-    pattern = f"--queue-pattern NAME-%d --queue-pattern-from 1 --queue-pattern-to {count}"
-    arguments = f"--quorum-queue {pattern} --size {size} --confirm 10 {arguments}"
-    title, load = f"{title}, publish to delivery: {{}} ms", {"queues": count, "ms": STEADY_MS}
+    pattern = f"--queue-pattern NAME-%d --queue-pattern-from 1 --queue-pattern-to {load['queues']}"
+    producers = f"-x {load['producers']} --rate RATE --size {size} --confirm 10"
+    arguments = f"--quorum-queue {pattern} {producers} {arguments}"
+    title, load = f"{title}, publish to delivery: {{}} ms", load | {"ms": STEADY_MS}
     row = Row(name, title, "amqp", "PerfTest", load, {"rabbitmq": 1}, ("p50", "p99"))
     return replace(row, arguments=arguments, p99_target=1.2)
 
 
-EACH_TWICE = "--rate 2 --producer-random-start-delay 1 --qos 10"
+STAGGERED = "--producer-random-start-delay 1 --qos 10"
 LIGHT_LOAD = {"rate": 1000, "window": 250, "ms": SAMPLE_MS}
 TOPIC_LOAD = {"rate": 5000, "ms": 3000}
-# `memory` is first, so that it measures new clusters.
 ROWS = [
     Row(
         "memory",
@@ -97,7 +98,8 @@ ROWS = [
         "latency",
         LIGHT_LOAD,
         DURABLE_QUEUES | {"rabbitmq": 0.6},
-        ("p50",),
+        ("p50", "p99"),
+        p99_target=1.2,
     ),
     drain("drain-1", "400, prefetch 1", {"rabbitmq": 1.3}, count=400, window=1, repeat=3),
     drain("drain-10", "4,000, prefetch 10", DURABLE_QUEUES, count=4_000, window=10),
@@ -132,35 +134,48 @@ ROWS = [
         {"count": 20_000, "window": 250, "bytes": 1024},
         {"rabbitmq": None},
     ),
-    queues("queues-200", "200 queues, 400/s in all", 200, f"-x 200 -y 200 {EACH_TWICE}"),
+    queues(
+        "queues-200",
+        "200 queues, 400/s in all",
+        f"-y 200 {STAGGERED}",
+        queues=200,
+        producers=200,
+        rate=400,
+    ),
     queues(
         "queues-16kb",
         "50 queues, 100/s of 16 kB in all",
-        50,
-        f"-x 50 -y 50 {EACH_TWICE}",
+        f"-y 50 {STAGGERED}",
         size=16_000,
+        queues=50,
+        producers=50,
+        rate=100,
     ),
     queues(
         "workers-100",
         "100 workers with prefetch 1, 500/s",
-        1,
-        "-x 10 -y 100 --rate 50 --qos 1 --consumer-latency 50000",
+        "-y 100 --qos 1 --consumer-latency 50000",
+        queues=1,
+        producers=10,
+        rate=500,
     ),
     queues(
         "fanout-30",
         "fan-out to 30 queues, 30/s",
-        30,
-        "--exchange NAME --type fanout -x 1 -y 30 --rate 30 --qos 50",
+        "--exchange NAME --type fanout -y 30 --qos 50",
+        queues=30,
+        producers=1,
+        rate=30,
     ),
     Row(
         "partitions-100",
         "100 partitions at 3,000/s, Java's defaults, produce to consume: {} ms",
         "kafka",
         "KeyedRecords",
-        {"ms": STEADY_MS},
+        {"rate": 3000, "ms": STEADY_MS},
         {"kafka": None},
         ("p50", "p99"),
-        arguments="100 3000",
+        arguments="100 RATE",
     ),
     Row(
         "topic-latency",

@@ -2,12 +2,14 @@
 
 import argparse
 import os
+import shutil
 import signal
 import sys
 import tempfile
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 from statistics import mean
 
@@ -24,8 +26,6 @@ PEERS = ["kafka", "kafka-fsync", "rabbitmq", "nats-sync", "nats"]
 UNSYNCED = {"kafka", "nats"}
 # The number of single writes that show whether the delays take effect.
 PROBE_WRITES = 30
-# A cluster that is not kept is replaced above this size, because it frees space late.
-CLUSTER_BYTES_MAX = 3_000_000_000
 # A rate is steady once its mean over this many runs has stopped growing by this factor.
 STEADY_RUNS, STEADY_GROWTH = 3, 1.05
 # Below this share of its best mean, a rate is limited by a disturbance, which can hide growth.
@@ -47,6 +47,7 @@ def parse_arguments() -> argparse.Namespace:
     add("--delays", action="store_true", help=f"{delays}; has fewer rows, and needs root")
     add("--rounds", type=int, default=3, help="default: %(default)s")
     add("--scale", type=float, default=1, help="factor for durations and counts")
+    add("--rate-factor", type=float, default=1, help="factor for fixed rates; at least 0.5")
     add(
         "--warm-up",
         type=float,
@@ -69,6 +70,9 @@ def parse_arguments() -> argparse.Namespace:
     options.rows += [r.baseline[0] for r in ROWS if r.baseline and r.name in options.rows]
     if options.rounds < 1 or options.scale <= 0 or not options.dir.is_dir():
         parser.error("--rounds and --scale must be positive, and --dir must exist")
+    # The producers of many queues start within a second, so at less than 1/s they send in bursts.
+    if options.rate_factor < 0.5:
+        parser.error("--rate-factor must be at least 0.5")
     options.binaries = {"kontiki": Path(os.environ["KONTIKI_BIN"]).absolute()}
     if options.other:
         options.binaries["other"] = options.other.absolute()
@@ -100,16 +104,22 @@ class Comparison:
         # Kafka is first, so that its warm-up also warms its tool. It syncs by a topic's setting.
         self.clusters: dict[str, Cluster] = {"kafka": kafka, "kafka-fsync": kafka}
         for name, binary in options.binaries.items():
-            self.clusters[name] = Kontiki(folder / name, next(ports), binary)
+            # Both are then cached in the same way, and a build cannot replace one between samples.
+            copy = Path(shutil.copy(binary, folder / f"{name}.bin"))
+            self.clusters[name] = Kontiki(folder / name, next(ports), copy)
         self.clusters["rabbitmq"] = RabbitMq(folder / "rabbitmq", next(ports))
         for name in "nats-sync", "nats":
             self.clusters[name] = Nats(folder / name, next(ports), name == "nats-sync")
 
+    def systems(self, row: Row) -> list[str]:
+        """Returns the selected systems. Kontiki is adjacent to the other binary and to a peer."""
+        peers = [name for name in row.peers if name in self.options.peers]
+        return [*reversed(self.options.binaries), *peers]
+
     def tasks(self, cluster: Cluster) -> Iterator[tuple[Row, str]]:
         """Yields the selected rows of a cluster, each with the name of its system."""
         for row in self.rows:
-            peers = [name for name in row.peers if name in self.options.peers]
-            for system in [*self.options.binaries, *peers]:
+            for system in self.systems(row):
                 if self.clusters[system] is cluster:
                     yield row, system
 
@@ -118,6 +128,8 @@ class Comparison:
         load = {**row.load, "fsync": int(system == "kafka-fsync")}
         for key in load.keys() & {"ms", "count"}:
             load[key] = max(1, round(load[key] * scale * self.options.scale))
+        if "rate" in load:
+            load["rate"] = round(load["rate"] * self.options.rate_factor)
         if row.arguments:
             return self.tools.run_steady(row.workload, cluster, row.arguments, load, self.delays)
         if row.workload in JavaTools.ARTIFACTS:
@@ -132,7 +144,10 @@ class Comparison:
         is_steady = False
         while not is_steady and time.monotonic() - started < limit_s:
             for rates, (row, system) in zip(history, tasks, strict=True):
+                (cluster := self.clusters[system]).resume()
                 rates.append(self.sample(row, system, WARM_UP_SCALE).figures["rate"])
+                if not cluster.is_kept:
+                    cluster.stop()
             progress(f"warming {title}: {'; '.join(number(it[-1]) for it in history)}")
             is_steady = all(is_steady_rate(rates) for rates in history)
         state = "was steady" if is_steady else "was not yet steady"
@@ -149,17 +164,18 @@ class Comparison:
             progress(f"warming Kafka: {number(sample.figures['rate'])} requests/s")
         self.notes.append(f"Kafka first received {number(requests)} single writes.")
 
-    def warm_jvms(self, cluster: Cluster, tasks: list[tuple[Row, str]]) -> None:
-        # One system of the cluster is enough, because both run the same code.
-        tasks = [task for task in tasks if task[1] == tasks[0][1]]
+    def warm_jvms(self, row: Row, system: str) -> None:
+        cluster = self.clusters[system]
         if isinstance(cluster, Kafka) and cluster not in self.warm:
+            # One system of the cluster is enough, because both run the same code.
+            tasks = [task for task in self.tasks(cluster) if task[1] == system]
+            cluster.resume()
             self.send_kafka_requests()
             self.warm_up("Kafka", tasks, self.options.warm_up)
-            self.warm |= {cluster, *(row.workload for row, _ in tasks)}
-        for row, system in tasks:
-            if row.workload in JavaTools.ARTIFACTS.keys() - self.warm:
-                self.warm_up(row.workload, [(row, system)], self.options.warm_up / 5)
-                self.warm.add(row.workload)
+            self.warm |= {cluster, *(it.workload for it, _ in tasks)}
+        if row.workload in JavaTools.ARTIFACTS.keys() - self.warm:
+            self.warm_up(row.workload, [(row, system)], self.options.warm_up / 5)
+            self.warm.add(row.workload)
 
     def verify_delays(self, delays: Delays, protocol: str, system: str) -> None:
         """Fails unless every write waits for a round trip and, if it is synced, for a sync."""
@@ -181,32 +197,47 @@ class Comparison:
         if not is_delayed or figures["p50"] < ROUND_TRIP_MS + sync_ms:
             raise Failure(f"a delay has no effect on {found}")
 
-    def take_turn(self, cluster: Cluster, round_number: int) -> None:
-        tasks = list(self.tasks(cluster))
+    def measure(self, row: Row, system: str, round_number: int) -> None:
+        cluster, started = self.clusters[system], time.monotonic()
         was_paused = bool(cluster.children)
         cluster.resume()
-        progress(f"round {round_number}: {cluster.folder.name}, pids {cluster.node_pids}")
+        progress(f"round {round_number}: {row.name}, {system}, pids {cluster.node_pids}")
         if was_paused:
             # The nodes may reconnect or elect a leader after the pause.
-            self.sample(*tasks[0], WARM_UP_SCALE)
-        if isinstance(cluster, Kafka):
-            self.warm_jvms(cluster, tasks)
+            self.sample(row, system, WARM_UP_SCALE)
         if self.delays:
-            for system, protocol in {system: row.protocol for row, system in tasks}.items():
-                self.verify_delays(self.delays, protocol, system)
-        for row, system in tasks:
-            if not cluster.is_kept and disk_bytes(cluster.folder) > CLUSTER_BYTES_MAX:
-                cluster.stop()
-                cluster.resume()
-            self.warm_jvms(cluster, [(row, system)])
-            started = time.monotonic()
-            cluster.wait_until_idle()
-            sample = self.sample(row, system)
-            self.samples.setdefault((row.name, system), {})[round_number] = sample
-            self.disk_bytes_max = max(self.disk_bytes_max, disk_bytes(self.folder))
-            figures = "; ".join(number(sample.figures[it]) for it in row.figures)
-            progress(f"  {row.name}, {system}: {figures} ({time.monotonic() - started:.1f} s)")
-        cluster.pause()
+            self.verify_delays(self.delays, row.protocol, system)
+        cluster.wait_until_idle()
+        sample = self.sample(row, system)
+        self.samples.setdefault((row.name, system), {})[round_number] = sample
+        self.disk_bytes_max = max(self.disk_bytes_max, disk_bytes(self.folder))
+        figures = "; ".join(number(sample.figures[it]) for it in row.figures)
+        progress(f"  {figures} ({time.monotonic() - started:.1f} s)")
+
+    def run_round(self, round_number: int) -> None:
+        """Measures a row's systems in succession, because the machine's speed changes quickly."""
+        failed: set[Cluster] = set()
+        for row in self.rows:
+            systems = self.systems(row)
+            # No warm-up separates two samples of a row. Kafka's also warms its tool.
+            steps = [
+                (it, partial(self.warm_jvms, row, it)) for it in self.clusters if it in systems
+            ]
+            # A drift of the machine's speed then favors no system.
+            if round_number % 2 == 0:
+                systems.reverse()
+            steps += [(it, partial(self.measure, row, it, round_number)) for it in systems]
+            for system, step in steps:
+                if (cluster := self.clusters[system]) in failed:
+                    continue
+                try:
+                    step()
+                    cluster.pause()
+                except (Failure, OSError) as error:
+                    self.fail(f"{row.name} of {system} in round {round_number}", error)
+                    cluster.stop()
+                    self.warm.discard(cluster)
+                    failed.add(cluster)
 
     def run(self) -> None:
         clusters = [c for c in dict.fromkeys(self.clusters.values()) if any(self.tasks(c))]
@@ -224,15 +255,7 @@ class Comparison:
             for cluster in clusters:
                 stack.callback(cluster.stop)
             for round_number in range(1, self.options.rounds + 1):
-                for cluster in clusters:
-                    try:
-                        self.take_turn(cluster, round_number)
-                    except (Failure, OSError) as error:
-                        self.fail(f"{cluster.folder.name} in round {round_number}", error)
-                        cluster.stop()
-                        self.warm.discard(cluster)
-                # A drift of the machine's speed then favors no system.
-                clusters.reverse()
+                self.run_round(round_number)
         if EVENTS in self.options.rows:
             for system, binary in self.options.binaries.items():
                 progress(f"{EVENTS}, {system}")
@@ -268,6 +291,8 @@ def main() -> int:
     print(report(comparison.rows, comparison.samples, comparison.events))
     minutes = (time.monotonic() - started) / 60
     print(f"Rounds: {options.rounds}. Cores: {os.cpu_count()}. Minutes: {minutes:.1f}.")
+    if options.rate_factor != 1:
+        print(f"The fixed rates were {options.rate_factor:g} times those in the tables.")
     print(f"CPU steal time: {(steal_seconds() - stolen) / 60 / minutes:.0%}.")
     print(*comparison.probes.values(), *comparison.notes, *comparison.failures, sep="\n")
     progress(f"most disk space after a sample: {comparison.disk_bytes_max / 1e9:.1f} GB")
