@@ -84,6 +84,7 @@ mod restore_target;
 mod retention;
 mod routes;
 mod row_cleanup;
+mod row_reads;
 mod salvage;
 mod schemas;
 mod shares;

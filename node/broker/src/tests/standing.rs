@@ -14,7 +14,12 @@ const BYTES: usize = 100_000;
 
 impl TestNode {
     /// Receives `count` messages, with a credit of `credit`.
-    async fn take(&self, consumer: &Arc<Attachment>, count: usize, credit: u32) -> Vec<Message> {
+    pub(super) async fn take(
+        &self,
+        consumer: &Arc<Attachment>,
+        count: usize,
+        credit: u32,
+    ) -> Vec<Message> {
         let mut all = Vec::new();
         let receive = async |credit| {
             consumer.set_credit(credit);

@@ -228,7 +228,11 @@ impl Queues {
         let (replica, wake) = (replica.clone(), Arc::clone(&state.scheduler.wake));
         let state = Mutex::new(state);
         let dispatcher = Arc::new(Dispatcher { replica, queue, term, consumers, state, wake });
-        all.insert(queue, Arc::clone(&dispatcher));
+        if let Some(replaced) = all.insert(queue, Arc::clone(&dispatcher)) {
+            // It gets no further state from the machine, and must read the rows again.
+            replaced.lock().published = None;
+            replaced.wake.notify_one();
+        }
         drop(all);
         self.node.spawn("queue dispatcher", task::run(Arc::clone(self), Arc::clone(&dispatcher)));
         Ok(dispatcher)
