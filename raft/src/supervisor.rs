@@ -72,7 +72,7 @@ impl Supervisor {
         tokio::spawn(self.supervise(task).map(|it| it.unwrap_or_else(|it| resume_unwind(it))))
     }
 
-    /// Like [`Self::spawn`], for a task that does not wait for disk reads. The handle cannot abort it.
+    /// Like [`Self::spawn`], for a task that waits for no disk read. The handle cannot abort it.
     pub(crate) fn spawn_grouped<F>(&self, task: F) -> JoinHandle<F::Output>
     where
         F: Future + Send + 'static,

@@ -117,7 +117,8 @@ impl Pacing {
     /// Records a response, and returns whether the follower is fast enough to be a spare. Slow
     /// syncs are shared anyway, and either follower's next one may end first.
     pub(super) fn on_response(&mut self, latency: Duration) -> bool {
-        self.latency = (self.latency * 7 + latency) / 8;
+        // The cap keeps a past stall of this follower from hiding one of another.
+        self.latency = (self.latency * 7 + latency.min(FAST_RESPONSE * 2)) / 8;
         let is_slow = latency >= FAST_RESPONSE;
         self.slow_responses = if is_slow { self.slow_responses.saturating_add(1) } else { 0 };
         self.slow_responses < SLOW_RESPONSES_MIN

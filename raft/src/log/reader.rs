@@ -272,8 +272,8 @@ impl RaftLogReader<Types> for LogReader {
         Ok(self.log.vote().map(|vote| Vote { committed: vote.committed && keeps_promise, ..vote }))
     }
 
-    /// Returns no entries while they are slow to load, or a payload is damaged. openraft then sends a
-    /// heartbeat instead, and asks again until the entry is purged.
+    /// Returns no entries while they are slow to load, or a payload is damaged. openraft then sends
+    /// a heartbeat instead, and asks again until the entry is purged.
     async fn limited_get_log_entries(
         &mut self,
         start: u64,

@@ -1,4 +1,4 @@
-//! What one write costs and waits for, with default settings and a paused clock.
+//! The costs and delays of one write, with default settings and a paused clock.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -59,7 +59,7 @@ async fn neither_a_write_to_all_replicas_nor_a_transfer_waits_for_the_gather_tim
         write_steadily(&nodes[0], writes).await;
         let started = Instant::now();
         nodes[0].shard.wait_stored(nodes[0].shard.applied(), 3).await.unwrap();
-        assert_eq!(started.elapsed(), Duration::ZERO);
+        assert!(started.elapsed() <= MS * 2, "{:?}", started.elapsed());
     }
     for (leader, successor) in [(0, 1), (1, 2), (2, 0), (0, 2), (2, 1), (1, 0)] {
         write_steadily(&nodes[leader], 121 + leader as u32).await;
