@@ -240,6 +240,15 @@ ACCEPTED = [
         diverges=True,
     ),
     Intended(
+        "An assignment is repeated until the member reports it, in case a response was lost",
+        "ConsumerGroupHeartbeat.Assignment",
+        lambda d: (
+            not isinstance(d.kafka, dict)
+            and isinstance(d.kontiki, dict)
+            and not d.request["TopicPartitions"]
+        ),
+    ),
+    Intended(
         "A static member may join again with the member id that it has",
         "ConsumerGroupHeartbeat.ErrorCode",
         values((111, 0)),

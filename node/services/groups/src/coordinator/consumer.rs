@@ -96,10 +96,14 @@ impl ConsumerGroup {
             true => self.grant_shared(context, &id),
             false => self.reconcile(context, &id, reported.1.as_ref().map(|it| (reported.0, it))),
         };
-        let response = self.heartbeat_response(context, &id, changed);
-        let is_up_to_date =
-            response.epoch == reported.0 && reported.1.as_ref() == Some(&response.assignment);
+        let mut response = self.heartbeat_response(context, &id, changed);
         let member = self.members.get_mut(&id).expect("the heartbeat was accepted for this member");
+        // The protocol expects a full request after a lost response, but librdkafka sends none
+        // after a timeout. The assignment is therefore repeated until the member reports it.
+        let matches = reported.1.as_ref().map(|owned| *owned == response.assignment);
+        member.has_acknowledged = matches.unwrap_or(member.has_acknowledged && !changed);
+        response.changed |= !member.has_acknowledged;
+        let is_up_to_date = response.epoch == reported.0 && matches == Some(true);
         if is_up_to_date && wait_ms > 0 {
             let wait_ms = wait_ms.min(member.row.session_ms / HEARTBEATS_PER_SESSION);
             let until = context.now() + u64::from(wait_ms);

@@ -370,7 +370,8 @@ pub struct HeartbeatResponse {
     /// Partitions that the member may read. It must revoke any others that it owns.
     #[n(3)]
     pub assignment: Partitions,
-    /// Whether the assignment differs from the one in the previous response.
+    /// Whether the assignment differs from the one in the previous response, or the member has not
+    /// reported it yet. Otherwise the response to a Kafka client may omit it.
     #[n(4)]
     pub changed: bool,
     /// Sequence number of the member's connection; see [`Heartbeat::connection`].

@@ -29,6 +29,8 @@ pub(super) struct Member {
     /// Newly assigned partitions, each with the deadline until which the member's heartbeats may
     /// still omit it from their owned partitions.
     pub(super) recently_assigned: BTreeMap<TopicPartition, u64>,
+    /// Whether the member has reported its current assignment to this coordinator.
+    pub(super) has_acknowledged: bool,
 }
 
 /// A heartbeat whose response is deferred until the member's epoch or assignment changes.
@@ -49,7 +51,14 @@ impl Member {
         let session = SessionTimer::start(now, row.session_ms, row.silence);
         let revokes = !row.revoking.0.is_empty();
         let revoke_until = revokes.then(|| now + u64::from(row.rebalance_ms));
-        Self { row, session, revoke_until, long_poll: None, recently_assigned: BTreeMap::new() }
+        Self {
+            row,
+            session,
+            revoke_until,
+            long_poll: None,
+            recently_assigned: BTreeMap::new(),
+            has_acknowledged: false,
+        }
     }
 
     pub(super) fn record_heartbeat(&mut self, now: u64) {

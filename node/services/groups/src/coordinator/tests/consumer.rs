@@ -457,6 +457,32 @@ fn partition_that_a_kafka_client_never_reported_is_free_immediately() {
 }
 
 #[test]
+fn assignment_is_repeated_until_the_member_reports_it() {
+    let mut group = Group::new();
+    group.topics.set("orders", 1, 4);
+    let (mut ann, mut bob) = (Client::default(), Client::default());
+    converge(&mut group, std::slice::from_mut(&mut ann));
+    send_heartbeat(&mut group, &mut bob);
+    // A Kafka client omits its partitions unless they have changed. It never gets this response.
+    let is_sent = |group: &mut Group, client: &Client| {
+        let request = Heartbeat { owned: None, ..heartbeat_request(group, client, "orders") };
+        match group.call(CoordinatorRequest::Heartbeat(request)) {
+            Ok(CoordinatorResponse::Heartbeat(response)) => response.changed,
+            other => panic!("{other:?}"),
+        }
+    };
+    // Ann must revoke two partitions, and then Bob gets them.
+    for client in [&mut ann, &mut bob] {
+        assert!(is_sent(&mut group, client));
+        assert!(is_sent(&mut group, client), "the first response was lost");
+        send_heartbeat(&mut group, client);
+        assert_eq!(client.owned.0.len(), 2);
+        send_heartbeat(&mut group, client);
+        assert!(!is_sent(&mut group, client), "the member has reported its assignment");
+    }
+}
+
+#[test]
 fn member_waiting_for_partitions_heartbeats_more_often() {
     let mut group = Group::new();
     group.topics.set("orders", 1, 2);
