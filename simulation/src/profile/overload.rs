@@ -51,6 +51,11 @@ impl SeedParams {
         self.clients = PIPELINED_CLIENTS.repeat(3);
         (self.kinds, self.keeps_leaders) = (vec![kind], kind == "late-followers");
         (self.is_scripted, self.fault_interval_ms, self.cluster.shards) = (true, 700, 1);
+        if kind == "returning-leader" {
+            // On a fast link, the reset of a stream arrives with its delayed requests, which the
+            // leader then never reads.
+            self.link_bytes_per_ms = 10 * MBIT;
+        }
         self.with_default_timeouts()
     }
 
