@@ -1,4 +1,5 @@
 use std::sync::atomic::AtomicU32;
+use std::sync::mpsc::sync_channel;
 
 use tokio::runtime::Builder;
 use tokio::sync::{mpsc, oneshot};
@@ -77,7 +78,7 @@ fn the_end_of_the_runtime_drops_all_members() {
 /// Tokio runs the task that a member has woken on the same worker, right after the group yields.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_group_without_budget_continues_while_its_worker_is_blocked() {
-    let ((wake, woken), (release, released)) = (oneshot::channel(), std::sync::mpsc::channel());
+    let ((wake, woken), (release, released)) = (oneshot::channel(), sync_channel(1));
     let (ready, is_ready) = oneshot::channel();
     let blocker = tokio::spawn(async move {
         ready.send(()).unwrap();
