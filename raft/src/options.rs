@@ -14,8 +14,12 @@ pub const PEER_WINDOW_BYTES: u32 = 16 << 20;
 /// Below this duration of a commit, batching small writes gains more than overlapping them.
 pub const SHORT_COMMIT: Duration = Duration::from_millis(5);
 
-/// A follower that gets entries in batches lacks up to this many, and is as fit to lead as another.
-pub const BATCHED_LAG_MAX: u64 = 160;
+/// Whether a follower lacks no more than it does when it gets entries in batches. It is then as fit
+/// to lead as one that has them all.
+#[must_use]
+pub fn is_one_batch(entries: u64, bytes: Option<u64>) -> bool {
+    entries <= 160 && bytes.is_some_and(|bytes| bytes <= 1 << 20)
+}
 
 /// Raft settings of one node. Times are in milliseconds and sizes in bytes.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, DocumentedFields)]

@@ -17,7 +17,7 @@ use openraft::async_runtime::watch::WatchReceiver as _;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::mutant::{self, Mutant};
-use crate::options::{BATCHED_LAG_MAX, Options};
+use crate::options::{Options, is_one_batch};
 use crate::shard::Shard;
 use crate::syncs::{CHECK_INTERVAL, SyncMonitor};
 
@@ -182,8 +182,12 @@ impl StallGuard {
         let first =
             usize::try_from(self.shard.id().0).unwrap_or(0).checked_rem(candidates.len())?;
         candidates.rotate_left(first);
-        let enough = metrics.last_log_index.map(|last| last.saturating_sub(BATCHED_LAG_MAX));
-        candidates.into_iter().max_by_key(|id| matched(id).min(enough)).map(ReplicaId)
+        let last = metrics.last_log_index.unwrap_or(0);
+        let progress = |at: u64| {
+            let bytes = self.shard.0.log.bytes_after(at);
+            if is_one_batch(last.saturating_sub(at), bytes) { last } else { at }
+        };
+        candidates.into_iter().max_by_key(|id| matched(id).map(progress)).map(ReplicaId)
     }
 }
 

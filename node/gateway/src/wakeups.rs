@@ -34,7 +34,8 @@ impl Wake for WakeState {
 
 /// Polls `future` again at once if it is woken during its poll. Wrap the whole future of a task.
 ///
-/// `yield_now` and an exhausted budget still yield, because Tokio defers their wake-ups.
+/// An exhausted budget still yields, because Tokio defers that wake-up. So does `yield_now`, unless
+/// something else wakes the task during the same poll.
 pub fn absorb_self_wakes<F: Future>(future: F) -> impl Future<Output = F::Output> {
     let (mut future, state) = (Box::pin(future), Arc::<WakeState>::default());
     let waker = Waker::from(Arc::clone(&state));

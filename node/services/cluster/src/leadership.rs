@@ -4,10 +4,10 @@
 use std::time::Duration;
 
 use kontiki_proto::node::Fitness;
-use kontiki_raft::{BATCHED_LAG_MAX, Shard, Status};
+use kontiki_raft::{Shard, Status, is_one_batch};
 use kontiki_shards::boxed;
 use kontiki_state::catalog::plan;
-use kontiki_storage::id::{NodeId, ReplicaId};
+use kontiki_storage::id::{LogIndex, NodeId, ReplicaId};
 
 use super::Cluster;
 use super::fitness::Rank;
@@ -96,7 +96,8 @@ impl Cluster {
         let can_lead = |it: ReplicaId| {
             !self.is_known_stalled(it.node()) && !self.has_halted(status, it) && is_eligible(it)
         };
-        best_voter(status, can_lead, |node| self.rank(node))
+        let shard = self.0.raft.shard(status.shard)?;
+        best_voter(status, can_lead, |node| self.rank(node), |matched| shard.lag_bytes(matched))
     }
 
     /// Waits briefly until the target of a leadership transfer has caught up, because writes pause
@@ -121,6 +122,7 @@ fn best_voter(
     status: &Status,
     can_lead: impl Fn(ReplicaId) -> bool,
     rank: impl Fn(NodeId) -> Rank,
+    bytes_after: impl Fn(LogIndex) -> Option<u64>,
 ) -> Option<ReplicaId> {
     let others = status.voters.iter().copied().filter(|it| *it != status.replica && can_lead(*it));
     let mut voters = Vec::from_iter(others);
@@ -128,8 +130,9 @@ fn best_voter(
     voters.rotate_left(first);
     voters.into_iter().min_by_key(|it| {
         let lag = lag(status, *it);
+        let bytes = bytes_after(LogIndex(status.last.0.saturating_sub(lag)));
         // A voter that is far behind cannot take over in time, however fit its node is.
-        (lag > CAUGHT_UP_LAG_MAX, rank(it.node()), lag.saturating_sub(BATCHED_LAG_MAX))
+        (lag > CAUGHT_UP_LAG_MAX, rank(it.node()), if is_one_batch(lag, bytes) { 0 } else { lag })
     })
 }
 
@@ -145,7 +148,7 @@ async fn transfer(shard: &Shard, to: ReplicaId, own: Rank) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use kontiki_storage::id::{LogIndex, ShardId};
+    use kontiki_storage::id::ShardId;
 
     use super::*;
 
@@ -175,14 +178,24 @@ mod tests {
         }
     }
 
+    /// Returns the successors in three shards whose entries have `entry_bytes` each.
+    fn successors(rank: fn(NodeId) -> Rank, entry_bytes: u64) -> [u32; 3] {
+        let bytes_after = |matched: LogIndex| Some((5_000 - matched.0) * entry_bytes);
+        let best = |shard| best_voter(&status(shard), |_| true, rank, bytes_after);
+        [0, 1, 2].map(|shard| best(shard).unwrap().node().0)
+    }
+
+    #[test]
+    fn a_follower_that_lacks_few_but_large_entries_is_not_chosen() {
+        assert_eq!(successors(|_| Rank::Fit, 1 << 20), [2; 3]);
+    }
+
     #[test]
     fn shards_are_spread_over_the_fittest_nodes_that_keep_up() {
-        let targets = |rank: fn(NodeId) -> Rank| {
-            [0, 1, 2].map(|shard| best_voter(&status(shard), |_| true, rank).unwrap().node().0)
-        };
+        let targets = |rank: fn(NodeId) -> Rank| successors(rank, 1_000);
         assert_eq!(targets(|_| Rank::Fit), [2, 3, 2]);
         assert_eq!(targets(|node| if node.0 == 2 { Rank::LowDisk } else { Rank::Fit }), [3; 3]);
         assert_eq!(targets(|node| if node.0 == 4 { Rank::Fit } else { Rank::Slow }), [2, 3, 2]);
-        assert_eq!(best_voter(&status(0), |_| false, |_| Rank::Fit), None);
+        assert_eq!(best_voter(&status(0), |_| false, |_| Rank::Fit, |_| Some(0)), None);
     }
 }
