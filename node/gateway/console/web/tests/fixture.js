@@ -17,6 +17,8 @@ import { chromium } from 'playwright-core';
 
 const { KONTIKI_BIN, CHROMIUM, CONSOLE_BUNDLE, CONSOLE_SCREENSHOTS } = process.env;
 const TIMEOUT_MS = 45_000;
+// A browser's first page starts further processes and reads its fonts, while other tests start too.
+const NAVIGATION_TIMEOUT_MS = 180_000;
 const HARNESS = fileURLToPath(new URL('../../../../../tests/harness/serve.py', import.meta.url));
 
 export const PASSWORD = 'correct horse battery';
@@ -148,6 +150,7 @@ class Cluster {
       ignoreHTTPSErrors: true,
     });
     context.setDefaultTimeout(TIMEOUT_MS);
+    context.setDefaultNavigationTimeout(NAVIGATION_TIMEOUT_MS);
     if (CONSOLE_BUNDLE) {
       await context.route(/\/console\.(js|css)$/, (route) =>
         route.fulfill({ path: join(CONSOLE_BUNDLE, basename(route.request().url())) }),
@@ -160,7 +163,10 @@ class Cluster {
       const isStatus = message.text().startsWith('Failed to load resource');
       if (message.type() === 'error' && !isStatus) page.errors.push(message.text());
     });
+    const pending = new Set();
+    page.on('requestfinished', (request) => pending.delete(request));
     page.on('request', (request) => {
+      pending.add(request);
       if (!sites.some((site) => request.url().startsWith(`${site}/`)))
         page.errors.push(request.url());
     });
@@ -168,7 +174,10 @@ class Cluster {
       await context.close();
       assert.deepEqual(page.errors, []);
     });
-    await page.goto(sites[0] + path);
+    await page.goto(sites[0] + path).catch((cause) => {
+      const urls = [...pending].map((it) => it.url());
+      throw new Error(`the page did not load; requests without a response: [${urls}]`, { cause });
+    });
     return page;
   }
 }
