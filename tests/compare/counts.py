@@ -283,7 +283,7 @@ def main() -> None:
     add = parser.add_argument
     add("--other", type=Path, metavar="BINARY", help="also measure this Kontiki binary")
     add("--only", choices=tools, help="use only this tool")
-    add("--rounds", type=int, default=3, help="intervals of each workload (default: %(default)s)")
+    add("--rounds", type=int, default=7, help="intervals of each workload (default: %(default)s)")
     add("--dir", type=Path, default=".", help="a directory for the data")
     add("--base-port", type=int, default=17000, help=f"first of {PORTS} ports")
     options = parser.parse_args()
