@@ -18,7 +18,7 @@ import { chromium } from 'playwright-core';
 const { KONTIKI_BIN, CHROMIUM, CONSOLE_BUNDLE, CONSOLE_SCREENSHOTS } = process.env;
 const TIMEOUT_MS = 45_000;
 // A browser's first page starts further processes and reads its fonts, while other tests start too.
-const NAVIGATION_TIMEOUT_MS = 180_000;
+let loadTimeoutMs = 180_000;
 const HARNESS = fileURLToPath(new URL('../../../../../tests/harness/serve.py', import.meta.url));
 
 export const PASSWORD = 'correct horse battery';
@@ -150,7 +150,6 @@ class Cluster {
       ignoreHTTPSErrors: true,
     });
     context.setDefaultTimeout(TIMEOUT_MS);
-    context.setDefaultNavigationTimeout(NAVIGATION_TIMEOUT_MS);
     if (CONSOLE_BUNDLE) {
       await context.route(/\/console\.(js|css)$/, (route) =>
         route.fulfill({ path: join(CONSOLE_BUNDLE, basename(route.request().url())) }),
@@ -174,10 +173,11 @@ class Cluster {
       await context.close();
       assert.deepEqual(page.errors, []);
     });
-    await page.goto(sites[0] + path).catch((cause) => {
+    await page.goto(sites[0] + path, { timeout: loadTimeoutMs }).catch((cause) => {
       const urls = [...pending].map((it) => it.url());
       throw new Error(`the page did not load; requests without a response: [${urls}]`, { cause });
     });
+    loadTimeoutMs = TIMEOUT_MS;
     return page;
   }
 }
