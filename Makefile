@@ -95,6 +95,11 @@ docs: ## Build the manual as a site with search, and print its address
 	@scripts/prepare docs
 	@scripts/docs build
 
+.PHONY: generate
+generate: ## Update all generated files; ARGS="proto python" selects parts of scripts/generate
+	@scripts/prepare generate
+	@scripts/generate $(ARGS)
+
 .PHONY: check
 check: ## Test the changed crates and their dependents, and lint them; BASE=HEAD
 	@scripts/prepare lint

@@ -1,6 +1,6 @@
 """Generates src/kontiki/v1 from proto/kontiki/v1. With --check, only compares the two.
 
-Needs the packages in requirements-stubs.txt; `scripts/python stubs` installs them and runs this.
+Needs the packages in requirements-stubs.txt; `make generate` installs them and runs this.
 """
 
 import os
@@ -41,7 +41,7 @@ def main() -> None:
             shutil.rmtree(TARGET, ignore_errors=True)
             shutil.copytree(package, TARGET)
         elif stale := sorted({name for name, _ in contents(package) ^ contents(TARGET)}):
-            sys.exit(f"out of date: {', '.join(stale)}; run `scripts/python stubs`")
+            sys.exit(f"out of date: {', '.join(stale)}; run `make generate`")
 
 
 if __name__ == "__main__":

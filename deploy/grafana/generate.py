@@ -1,6 +1,6 @@
 """Writes the dashboards of Grafana from the boards in boards/.
 
-    python deploy/grafana/generate.py [FOLDER]
+`make generate` runs this. An argument names another folder for the output.
 
 A board is a list of rows and their panels, the most important first. In their queries,
 `{@}` selects the nodes that are chosen at the top of the dashboard, `{@links}` selects the

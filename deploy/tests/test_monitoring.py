@@ -102,7 +102,7 @@ def test_dashboards_are_what_the_boards_say(tmp_path: Path) -> None:
     run(sys.executable, GRAFANA / "generate.py", tmp_path)
     made = {path.name: path.read_text() for path in tmp_path.iterdir()}
     there = {path.name: path.read_text() for path in (GRAFANA / "dashboards").iterdir()}
-    assert made == there, "run deploy/grafana/generate.py"
+    assert made == there, "the dashboards are out of date: run `make generate`"
 
 
 @pytest.mark.parametrize("board", BOARDS.values(), ids=BOARDS.keys())

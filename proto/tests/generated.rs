@@ -31,8 +31,8 @@ const FILES: [&str; 21] = [
     "kontiki/node/v1/node.proto",
 ];
 
-/// If this environment variable is set, the test rewrites the code instead of comparing it.
-const WRITE: &str = "KONTIKI_WRITE_PROTO";
+/// `make generate` sets this environment variable, and the test then updates the code.
+const WRITE: &str = "KONTIKI_GENERATE";
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
@@ -65,13 +65,14 @@ fn generated_code_matches_the_proto_files() {
         ("kontiki.descriptors", set.encode_to_vec()),
     ] {
         let committed = Path::new(ROOT).join("generated").join(file);
-        if std::env::var_os(WRITE).is_some() {
-            std::fs::write(&committed, &fresh).expect("the output directory is writable");
+        // Writing an unchanged file would make Cargo compile its dependents again.
+        if std::fs::read(&committed).is_ok_and(|old| old == fresh) {
+            continue;
         }
         assert!(
-            std::fs::read(committed).expect("the generated file exists") == fresh,
-            "proto/generated/{file} is out of date: run this test with {WRITE}=1 and commit the \
-             result"
+            std::env::var_os(WRITE).is_some(),
+            "proto/generated/{file} is out of date: run `make generate` and commit the result"
         );
+        std::fs::write(committed, fresh).expect("the output directory is writable");
     }
 }

@@ -139,14 +139,16 @@ mod tests {
     fn the_constants_of_the_clients_match_the_codes_of_the_server() {
         let root = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../..");
         for (path, expected) in client_constants(&Repository::read()) {
-            if std::env::var_os("KONTIKI_WRITE_CODES").is_some() {
-                std::fs::write(root.join(path), &expected).expect("the file is writable");
+            // Writing an unchanged file would make Cargo compile its dependents again.
+            if std::fs::read_to_string(root.join(path)).is_ok_and(|old| old == expected) {
+                continue;
             }
             assert!(
-                std::fs::read_to_string(root.join(path)).expect("the file exists") == expected,
-                "{path} is out of date: run this test with KONTIKI_WRITE_CODES=1 and commit the \
-                 result. The Rust names are public, so a released one must not change."
+                std::env::var_os("KONTIKI_GENERATE").is_some(),
+                "{path} is out of date: run `make generate` and commit the result. The Rust names \
+                 are public, so a released one must not change."
             );
+            std::fs::write(root.join(path), expected).expect("the file is writable");
         }
     }
 

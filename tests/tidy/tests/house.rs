@@ -97,21 +97,23 @@ fn new_types_of_the_client_are_non_exhaustive() {
 fn the_contract_only_grows() {
     let current = contract::lines(kontiki_proto::DESCRIPTORS, "kontiki.v1");
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/contract/kontiki.v1.txt");
-    if std::env::var_os("KONTIKI_FREEZE_CONTRACT").is_some() {
-        std::fs::write(path, current.join("\n") + "\n").expect("the contract file is writable");
-    }
     let frozen = std::fs::read_to_string(path).expect("the frozen contract exists");
     let frozen: Vec<&str> = frozen.lines().collect();
     let (removed, added) = contract::compare(&frozen, &current);
     assert!(
         removed.is_empty(),
-        "removed or changed lines of {path} that clients depend on:\n{}",
+        "removed or changed lines of {path} that clients depend on; if no release has them, delete \
+         them from that file:\n{}",
         removed.join("\n")
     );
+    // This follows the check above, so that `make generate` can only add lines.
+    if std::env::var_os("KONTIKI_GENERATE").is_some() {
+        std::fs::write(path, current.join("\n") + "\n").expect("the contract file is writable");
+        return;
+    }
     assert!(
         added.is_empty(),
-        "new contract lines; if they are intended, run this test once with \
-         KONTIKI_FREEZE_CONTRACT=1 and commit {path}:\n{}",
+        "new contract lines; if they are intended, run `make generate` and commit {path}:\n{}",
         added.join("\n")
     );
 }

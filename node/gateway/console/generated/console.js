@@ -1,4 +1,4 @@
-// Generated from ../web/src by `scripts/console build`.
+// Generated from ../web/src by `make generate`.
 var ke,va,Up,Wn,gs,ei,xa,Yr,Sa,ys,hs,Na,fr=Symbol.for("pv"),ti={},ni=[],Gp=/^m(i|n|o|s|text|space)$/,ka=Array.isArray,Ta=ni.slice,ao=Object.assign;function lo(e){e&&e.parentNode&&e.remove()}function Jr(e,t,o,r,i){var s={type:e,props:t,key:o,ref:r,__k:null,__:null,__b:0,__e:null,__c:null,constructor:fr,__v:i||++va,__i:-1,__u:0};return!i&&ke.vnode&&ke.vnode(s),s}function _(e){return e.children}function Zr(e,t){this.props=e,this.context=t,this.__g=0}function co(e,t){if(t!=null){for(var o;t<e.__k.length;t++)if((o=e.__k[t])&&o.__e)return o.__e;if(typeof e.type!=
 "function"||e.props.__P)return null}return e.__&&co(e.__,e.__i+1)}function bs(e){(8&e.__g||(e.__g|=8,Wn.push(e),ei++))&&gs==ke.debounceRendering||((gs=ke.debounceRendering)||queueMicrotask)(Ca)}function Ca(){
 try{for(var e,t,o,r,i,s,l,a=1;Wn.length;)if(ke.__k&&ke.__k(),Wn.length>a&&Wn.sort(xa),e=Wn.shift(),a=Wn.length,e&&8&e.__g&&(i=e.__P)&&(r=(t=e.__v).__e,s=[],l=[],(o=ao({constructor:fr},t)).__v=t.__v+1,

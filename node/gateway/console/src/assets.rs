@@ -1,6 +1,6 @@
 //! Static files of the web console. Pages load their data with separate requests, so these files
-//! contain no user-supplied text. `scripts/console build` generates the script and the style sheet
-//! from `web/src`.
+//! contain no user-supplied text. `make generate` builds the script and the style sheet from
+//! `web/src`.
 
 /// The paths of all pages, as in `web/src/routes.ts`. They share one document, whose script renders
 /// the page.

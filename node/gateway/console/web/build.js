@@ -20,6 +20,6 @@ await build({
   target: 'es2022',
   preserveSymlinks: true,
   legalComments: 'none',
-  banner: { js: '// Generated from ../web/src by `scripts/console build`.' },
+  banner: { js: '// Generated from ../web/src by `make generate`.' },
   footer: { js: `/*\n${licenses.join('\n\n')}\n*/` },
 });

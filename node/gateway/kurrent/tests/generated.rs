@@ -7,8 +7,8 @@ use std::path::Path;
 use kontiki_proto::codegen::{with_shared_transport, without_async_trait};
 use prost::Message as _;
 
-/// If this environment variable is set, the test rewrites the code instead of comparing it.
-const WRITE: &str = "KONTIKI_WRITE_PROTO";
+/// `make generate` sets this environment variable, and the test then updates the code.
+const WRITE: &str = "KONTIKI_GENERATE";
 
 fn file_names(directory: &Path) -> Vec<OsString> {
     let entries = std::fs::read_dir(directory).expect("the directory exists");
@@ -45,19 +45,20 @@ fn generate(sources: &Path, into: &Path) {
 fn generated_code_matches_the_proto_files() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let (sources, committed) = (root.join("proto"), root.join("generated"));
-    if std::env::var_os(WRITE).is_some() {
-        generate(&sources, &committed);
-        return;
-    }
     let fresh = tempfile::tempdir().expect("a temporary directory can be created");
     generate(&sources, fresh.path());
-    assert_eq!(file_names(&committed), file_names(fresh.path()));
-    for file in file_names(&committed) {
-        let read = |directory: &Path| std::fs::read(directory.join(&file)).expect("it is listed");
+    for file in file_names(fresh.path()) {
+        let code = std::fs::read(fresh.path().join(&file)).expect("it is listed");
+        // Writing an unchanged file would make Cargo compile its dependents again.
+        if std::fs::read(committed.join(&file)).is_ok_and(|old| old == code) {
+            continue;
+        }
         assert!(
-            read(&committed) == read(fresh.path()),
-            "generated/{} is out of date: run this test with {WRITE}=1 and commit the result",
+            std::env::var_os(WRITE).is_some(),
+            "generated/{} is out of date: run `make generate` and commit the result",
             file.display()
         );
+        std::fs::write(committed.join(&file), code).expect("the output directory is writable");
     }
+    assert_eq!(file_names(&committed), file_names(fresh.path()), "delete the obsolete files");
 }

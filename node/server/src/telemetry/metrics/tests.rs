@@ -18,8 +18,8 @@ use crate::net::PeerDialer;
 
 const PATH: &str = "../../docs/reference/metrics.md";
 
-/// If this environment variable is set, the test regenerates `docs/reference/metrics.md`.
-const WRITE: &str = "KONTIKI_WRITE_METRICS";
+/// `make generate` sets this environment variable, and the test then updates [`PATH`].
+const WRITE: &str = "KONTIKI_GENERATE";
 
 fn status(shard: u32) -> Status {
     let replica = |node| ReplicaId::new(NodeId(node), 1);
@@ -145,7 +145,7 @@ async fn the_documented_metrics_match_the_exported_metrics() {
     let written = std::fs::read_to_string(PATH).expect("docs/reference/metrics.md exists");
     assert!(
         written == list,
-        "run this test with {WRITE}=1 and commit {PATH}; expected contents:\n{list}"
+        "{PATH} is out of date: run `make generate`; expected contents:\n{list}"
     );
 }
 
