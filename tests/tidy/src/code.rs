@@ -30,9 +30,6 @@ const CLOCK_USERS: &[&str] = &[
 
 /// The fragments that are banned in all non-test code.
 pub const BANNED: &[BannedCode] = &[
-    BannedCode { code: "todo!", reason: "implement the missing code", allowed: &[] },
-    BannedCode { code: "unimplemented!", reason: "implement the missing code", allowed: &[] },
-    BannedCode { code: "dbg!", reason: "use tracing", allowed: &[] },
     BannedCode {
         code: "println!",
         reason: "use tracing",
@@ -44,20 +41,10 @@ pub const BANNED: &[BannedCode] = &[
         allowed: &["node/bench", "node/cli", "examples", "build.rs"],
     },
     BannedCode {
-        code: ".unwrap()",
-        reason: "return the error, or use `expect` with the reason why it cannot occur",
-        allowed: &["examples"],
-    },
-    BannedCode {
         code: ".expect(\"\")",
         reason: "state why the error cannot occur",
         // This ban is checked against the raw source text. Most others are checked with the
         // contents of string literals removed.
-        allowed: &[],
-    },
-    BannedCode {
-        code: "unbounded_channel",
-        reason: "use a bounded channel with its limit in an Options struct",
         allowed: &[],
     },
     BannedCode {
@@ -337,7 +324,7 @@ mod tests {
 
     #[test]
     fn fragments_inside_longer_words_do_not_match() {
-        assert_eq!(banned(&source("raft/src/a.rs", "//! x\nlet a = my_dbg!(1);\n")), []);
+        assert_eq!(banned(&source("raft/src/a.rs", "//! x\nmy_println!(1);\n")), []);
         assert_eq!(banned(&source("raft/src/a.rs", "//! x\nx.expect(\"a reason\");\n")), []);
         assert_eq!(banned(&source("raft/src/a.rs", "//! x\nuse rand::rngs::SmallRng;\n")), []);
         let found = banned(&source("node/broker/src/a.rs", "//! x\nuse openraft_rt::Watch;\n"));

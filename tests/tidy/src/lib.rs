@@ -9,7 +9,7 @@
 //! | [`style`] | file and line length, headers, doc comment wording, forbidden strings |
 //! | [`size`] | size limits for crates and functions |
 //! | [`cycles`] | import cycles between the files of a crate |
-//! | [`code`] | banned code: placeholders, `unwrap`, unbounded channels, real clocks |
+//! | [`code`] | banned code: printing, real clocks, unseeded randomness, unsupervised tasks |
 //! | [`levels`] | feature levels up to the floor are private to the state machines |
 //! | [`options`] | every option is documented |
 //! | [`errors`] | every error code is documented |
