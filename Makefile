@@ -6,8 +6,8 @@
 # Build output is kept outside the clone, so that a second clone reuses the compiled dependencies.
 export CARGO_TARGET_DIR ?= $(HOME)/.cache/kontiki/target
 
-# The build that `make run`, `make demo` and `make sim` use: dev, edit or release.
-BUILD ?= dev
+# The Cargo profile that `make run`, `make demo` and `make sim` use: dev, dev-opt or release.
+BUILD ?= dev-opt
 # Symlinks to the most recently built binaries.
 BIN := $(CARGO_TARGET_DIR)/bin
 RELEASE := KONTIKI_BIN=$(CARGO_TARGET_DIR)/release/kontiki
@@ -143,7 +143,7 @@ test-availability: build ## Measure running clients during faults of 90 s; ARGS=
 .PHONY: test-arm
 test-arm: prepare ## Cross-compile for ARM Linux, and test that under qemu beside x86-64 nodes
 	@scripts/prepare arm
-	@scripts/build dev
+	@scripts/build dev-opt
 	@KONTIKI_BIN=$(BIN)/kontiki scripts/arm $(ARGS)
 
 .PHONY: test-kubernetes

@@ -12,6 +12,7 @@ cd "$work/first"
 cp "$root/rust-toolchain.toml" .
 for script in cargo check freshness jobs rustc; do cp "$root/scripts/$script" scripts; done
 printf '[workspace]\nresolver = "3"\nmembers = ["library", "program"]\n' >Cargo.toml
+printf '[profile.dev-opt]\ninherits = "dev"\nopt-level = "z"\ndebug-assertions = false\n' >>Cargo.toml
 for name in library program; do
     printf '[package]\nname = "kontiki-%s"\nedition = "2024"\n' $name >$name/Cargo.toml
 done
@@ -58,7 +59,7 @@ echo three >"some text"
 RUSTC_WRAPPER="$work/edit" scripts/cargo build --quiet
 expect "an edit during compilation" four 2
 
-echo five >"some text" && cargo build --quiet && echo four >"some text"
+echo five >"some text" && cargo build --quiet --profile dev-opt && echo four >"some text"
 expect "a build without the wrapper in between" four 2
 
 echo 'fn main() { print!(env!("CARGO_MANIFEST_DIR")) }' >program/src/main.rs
@@ -69,6 +70,10 @@ expect "a program that contains its path" "$(pwd -P)/program" 1
 
 echo 'fn main() { print!("{}", cfg!(all(mine, tokio_unstable))) }' >program/src/main.rs
 assert_equal "the user's RUSTFLAGS" true "$(RUSTFLAGS='--cfg mine' scripts/cargo run 2>/dev/null)"
+
+echo 'fn main() { print!("{}", cfg!(debug_assertions)) }' >program/src/main.rs
+assert_equal "the default profile" false "$(scripts/cargo run --quiet -- --profile dev)"
+assert_equal "a selected profile" true "$(scripts/cargo run --quiet --profile dev)"
 
 git init --quiet && git add .
 base=$(git write-tree)
