@@ -40,6 +40,10 @@ help: ## List the targets
 prepare: ## Install the system packages that the build needs
 	@scripts/prepare $(BUILD)
 
+.PHONY: setup
+setup: prepare ## Set up this clone for plain cargo, a debugger and rust-analyzer
+	@scripts/setup
+
 .PHONY: run
 run: prepare ## Run a local three-node cluster with data in ./data; BUILD=release for full speed
 	@scripts/build $(BUILD)
@@ -114,7 +118,7 @@ test: ## Run unit and integration tests, a few simulations, the last release's d
 .PHONY: lint test-compat test-extended test-sim checks
 lint: checks ## Run the format checks, lints and type checks of all languages
 test-compat: checks ## Test third-party clients, also during faults, the console in a browser, the chart and the packages
-test-extended: checks ## Test older releases' data, the model, Python, the manual, encryption and the build cache
+test-extended: checks ## Test older releases' data, the model, Python, the manual, encryption and the build
 test-sim: checks ## Run fixed and fresh simulation seeds, and detect a tenth of the deliberate bugs
 lint test-compat test-extended test-sim: ; @:
 checks:
