@@ -6,6 +6,7 @@ root=$(cd "$(dirname "$0")/../.." && pwd)
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 export CARGO_TARGET_DIR="$work/target" ROCKSDB_COMPILE=1 CARGO_TERM_COLOR=never
+unset KONTIKI_BUILD_BY_CONTENT
 
 mkdir -p "$work/first/scripts" "$work/first/library/src" "$work/first/program/src"
 cd "$work/first"
@@ -37,6 +38,12 @@ expect() {
 }
 
 expect "the first build" one 2
+touch library/src/lib.rs
+expect "Cargo's own check in a single clone" one 2
+touch library/src/lib.rs
+export KONTIKI_BUILD_BY_CONTENT=1
+expect "a single clone that builds by content" one 0
+unset KONTIKI_BUILD_BY_CONTENT
 cp -R "$work/first" "$work/second clone"
 cd "$work/second clone"
 expect "an identical clone" one 0
