@@ -159,12 +159,6 @@ impl Cluster {
         nodes.iter().map(|node| node.spec.sqs.to_string()).collect()
     }
 
-    /// Returns the Kafka addresses of the nodes.
-    #[cfg(feature = "kafka-bench")]
-    pub fn kafka_addresses(&self) -> Vec<String> {
-        self.nodes.iter().map(|node| node.spec.kafka.to_string()).collect()
-    }
-
     /// Returns the AMQP ports of the nodes, if they listen for AMQP clients.
     pub fn amqp_ports(&self) -> Vec<u16> {
         self.nodes.iter().filter(|_| self.amqp).map(|node| node.spec.amqp.port()).collect()

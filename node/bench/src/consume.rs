@@ -42,7 +42,7 @@ pub async fn run(args: &BenchArgs, params: &ConsumeArgs) -> anyhow::Result<Repor
 }
 
 /// Reads at least `records` records and checks that their offsets are consecutive from 0.
-pub async fn read_all(consumer: &mut Consumer, records: u64) -> anyhow::Result<u64> {
+async fn read_all(consumer: &mut Consumer, records: u64) -> anyhow::Result<u64> {
     let mut read = 0;
     while read < records {
         let fetched = consumer.next().await?;

@@ -17,12 +17,10 @@ mod events;
 mod failover;
 mod growth;
 pub mod harness;
-#[cfg(feature = "kafka-bench")]
-mod kafka;
 mod messages;
 mod metrics;
 mod partitions;
-pub mod peers;
+mod peers;
 mod produce;
 mod queue;
 mod queue_calls;
@@ -31,7 +29,7 @@ mod restart;
 mod security;
 mod soak;
 mod sqs;
-pub mod stats;
+mod stats;
 mod steady_queue;
 mod tracking;
 mod transactions;
@@ -104,7 +102,7 @@ pub struct BenchArgs {
     #[arg(long, global = true, value_name = "OTHER_BINARY|CONNECTIONS")]
     compare: Vec<PathBuf>,
     /// Number of repetitions. Results show the median and the range. Default: 3 with --compare and
-    /// for peers, and for workers without --short; otherwise 1.
+    /// for workers without --short; otherwise 1.
     #[arg(long, global = true, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     repetitions: Option<u32>,
     /// Size of a record's value, in bytes or with a unit such as 4KiB.
@@ -150,13 +148,6 @@ enum Workload {
     Restart(restart::RestartArgs),
     /// Create many topics and measure their cost while idle.
     Partitions(partitions::PartitionsArgs),
-    /// Compare Kontiki with RabbitMQ and NATS JetStream on the same workloads, with three nodes
-    /// each, run alternately. Not part of `all`.
-    #[cfg(feature = "peers")]
-    Peers(peers::PeersArgs),
-    /// Compare the Kafka protocol (librdkafka) with gRPC on the same cluster. Not part of `all`.
-    #[cfg(feature = "kafka-bench")]
-    Kafka(kafka::KafkaArgs),
     /// Compare the SQS protocol with gRPC on the same queue, and measure idle long polls. Not part
     /// of `all`.
     Sqs(sqs::SqsArgs),
@@ -200,15 +191,6 @@ pub async fn run(mut args: BenchArgs, environment: Environment) -> anyhow::Resul
     }
     args.probe = Some(environment.probe);
     args.connections = args.security_mode(environment.tls)?;
-    #[cfg(feature = "peers")]
-    if let Workload::Peers(params) = &args.workload {
-        // The benchmark against other brokers prints its own results.
-        anyhow::ensure!(
-            args.compare.is_empty() && args.connections == SecurityMode::Plain,
-            "bench peers does not support --compare, --encrypt, --tls or --users"
-        );
-        return peers::run(&args, params, environment).await;
-    }
     if let Workload::Aged(params) = &args.workload {
         return Box::pin(aged::run(&args, params, environment)).await;
     }
@@ -270,10 +252,6 @@ async fn run_once(args: &BenchArgs) -> anyhow::Result<Vec<Report>> {
         Workload::Failover(params) => vec![failover::run(args, params).await?],
         Workload::Restart(params) => vec![restart::run(args, params).await?],
         Workload::Partitions(params) => vec![partitions::run(args, params).await?],
-        #[cfg(feature = "peers")]
-        Workload::Peers(_) => unreachable!("`run` handles the peers workload"),
-        #[cfg(feature = "kafka-bench")]
-        Workload::Kafka(params) => kafka::run(args, params).await?,
         Workload::Sqs(params) => Box::pin(sqs::run(args, params)).await?,
         Workload::Aged(_)
         | Workload::Transactions(_)
@@ -413,11 +391,7 @@ impl BenchArgs {
     }
 
     fn repetitions(&self) -> u32 {
-        #[cfg(feature = "peers")]
-        let is_compared = !self.compare.is_empty() || matches!(self.workload, Workload::Peers(_));
-        #[cfg(not(feature = "peers"))]
-        let is_compared = !self.compare.is_empty();
-        self.repetitions.unwrap_or(if is_compared { 3 } else { 1 })
+        self.repetitions.unwrap_or(if self.compare.is_empty() { 1 } else { 3 })
     }
 
     /// Returns the requested number of records, or else the default for a short or a full run.

@@ -64,10 +64,7 @@ pub struct Report {
     /// CPU time of the nodes relative to the same workload over gRPC.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cpu_of_grpc: Option<f64>,
-    /// Number of partitions revoked from group members.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub revoked: Option<f64>,
-    /// Resident memory per idle connection or group, in KiB.
+    /// Resident memory per idle long poll, in KiB.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub kib_each: Option<f64>,
     /// Raw disk throughput with 256 KiB appends and fdatasync, in MB/s (10^6 bytes).
@@ -163,10 +160,9 @@ const COLUMNS: [Column; 11] = [
 
 /// Metrics that only a few workloads report. They share the table's notes column, each followed by
 /// the text given here.
-const NOTES: [Column; 4] = [
+const NOTES: [Column; 3] = [
     ("% of one core", 1, |report| report.cluster_cpu_share.map(|share| share * 100.0)),
     ("x the CPU of gRPC", 2, |report| report.cpu_of_grpc),
-    (" partitions revoked", 0, |report| report.revoked),
     (" KiB each", 1, |report| report.kib_each),
 ];
 

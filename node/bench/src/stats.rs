@@ -1,5 +1,4 @@
-//! Statistics shared by the benchmarks of Kontiki (`kontiki bench`) and of other brokers (`kontiki
-//! bench peers`).
+//! The statistics that all workloads use.
 //!
 //! - [`ResourceUsage`]: the resource usage of processes, from `/proc`
 //! - [`Latencies`]: a latency histogram

@@ -85,8 +85,8 @@ const EXCLUSIVE: &[(&str, &[&str])] = &[
     ("object_store", &["archive"]),
     // The server exports traces with it, and the console calls the OpenID provider.
     ("reqwest", &["archive", "console", "link", "server"]),
-    ("lapin", &["bench", "compare"]),
-    ("async-nats", &["bench", "compare"]),
+    ("lapin", &["compare"]),
+    ("async-nats", &["compare"]),
 ];
 
 /// Finds forbidden dependencies in the workspace's manifests.

@@ -84,15 +84,6 @@ impl Children {
         self.running.get_mut(name).with_context(|| format!("process {name} does not exist"))
     }
 
-    /// Kills a process and its descendants with SIGKILL.
-    ///
-    /// # Errors
-    /// Fails if no process has this name.
-    pub fn kill(&mut self, name: &str) -> anyhow::Result<()> {
-        let process = self.running.remove(name);
-        process.map(kill_group).with_context(|| format!("process {name} does not exist"))
-    }
-
     fn log_path(&self, name: &str) -> PathBuf {
         self.directory.join(format!("{name}.log"))
     }
@@ -167,15 +158,5 @@ mod tests {
             std::thread::yield_now();
         };
         assert!(error.contains("two exited") && error.contains("no disk"), "{error}");
-    }
-
-    #[test]
-    fn killed_process_is_removed() {
-        let mut children = Children::new_in(&std::env::temp_dir(), "kill")
-            .expect("temporary directory is writable");
-        start_sleeper(&mut children);
-        children.kill("one").expect("process is running");
-        assert!(children.pids().is_empty());
-        assert!(children.kill("one").is_err());
     }
 }

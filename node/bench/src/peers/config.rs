@@ -1,5 +1,5 @@
-//! Configuration of RabbitMQ and NATS: three nodes on loopback, set up as their documentation
-//! recommends. Only unused features (plugins, TLS) are disabled.
+//! The configuration of RabbitMQ: nodes on loopback, set up as its documentation recommends. Only
+//! unused features (plugins, TLS) are disabled.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -69,27 +69,6 @@ pub fn rabbitmq_env(
     ]
 }
 
-/// Returns the configuration for NATS node `index` of `all`, which stores its data in `directory`.
-/// With `sync_always`, NATS syncs before each acknowledgement; by default it syncs every two
-/// minutes.
-#[must_use]
-pub fn nats(directory: &Path, all: &[Ports], index: usize, sync_always: bool) -> String {
-    let routes: Vec<String> =
-        all.iter().map(|ports| format!("\"nats://127.0.0.1:{}\"", ports.peer)).collect();
-    let sync = if sync_always { "  sync_interval: always\n" } else { "" };
-    format!(
-        "server_name: n{number}\n\
-         listen: \"127.0.0.1:{client}\"\n\
-         jetstream {{\n  store_dir: \"{store_dir}\"\n{sync}}}\n\
-         cluster {{\n  name: peers\n  listen: \"127.0.0.1:{peer}\"\n  routes: [{routes}]\n}}\n",
-        number = index + 1,
-        client = all[index].client,
-        peer = all[index].peer,
-        store_dir = directory.display(),
-        routes = routes.join(", "),
-    )
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -115,18 +94,5 @@ mod tests {
         for key in ["RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS", "RABBITMQ_CTL_ERL_ARGS"] {
             assert!(get(key).is_some_and(|value| value.contains("{127,0,0,1}")), "{key}");
         }
-    }
-
-    #[test]
-    fn nats_syncs_every_write_only_if_requested() {
-        let text = nats(Path::new("/x/n2"), &ALL, 1, true);
-        assert_eq!(
-            text,
-            "server_name: n2\nlisten: \"127.0.0.1:3\"\n\
-             jetstream {\n  store_dir: \"/x/n2\"\n  sync_interval: always\n}\n\
-             cluster {\n  name: peers\n  listen: \"127.0.0.1:4\"\n  \
-             routes: [\"nats://127.0.0.1:2\", \"nats://127.0.0.1:4\"]\n}\n"
-        );
-        assert!(!nats(Path::new("/x/n1"), &ALL, 0, false).contains("sync_interval"));
     }
 }

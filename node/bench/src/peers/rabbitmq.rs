@@ -96,6 +96,6 @@ fn search_path(server: &Path) -> anyhow::Result<OsString> {
 }
 
 /// Returns the process name of the node with this index.
-pub fn name(index: usize) -> String {
+fn name(index: usize) -> String {
     format!("rabbitmq-{}", index + 1)
 }

@@ -116,8 +116,7 @@ fn with_audit(filter: EnvFilter) -> EnvFilter {
 
 /// Sets up human-readable logging for CLI commands. The filter is `KONTIKI_LOG`, by default `warn`.
 pub fn install_for_commands() {
-    // The benchmarks' AMQP client (lapin) logs errors whenever a benchmarked cluster stops.
-    let requested = std::env::var("KONTIKI_LOG").unwrap_or_else(|_| "warn,lapin=off".to_owned());
+    let requested = std::env::var("KONTIKI_LOG").unwrap_or_else(|_| "warn".to_owned());
     let filter = filter(&requested).unwrap_or_else(|error| {
         let _ = writeln!(std::io::stderr(), "kontiki: invalid KONTIKI_LOG: {error}; using warn");
         EnvFilter::new("warn")
