@@ -6,6 +6,7 @@
 //! as a reference.
 
 mod aged;
+mod children;
 mod cluster;
 mod compaction;
 mod comparison;
@@ -20,7 +21,6 @@ pub mod harness;
 mod messages;
 mod metrics;
 mod partitions;
-mod peers;
 mod produce;
 mod queue;
 mod queue_calls;

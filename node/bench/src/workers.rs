@@ -3,11 +3,12 @@
 //! All clusters are started once. They are measured alternately, so that a temporary slowdown of
 //! the machine affects all, and only one is under load at a time.
 //!
-//! * `systems`: the clusters
+//! * `systems`: the clusters; `rabbitmq`: starts those of RabbitMQ
 //! * `queues`, `topic`: one measurement over AMQP, or over the Kafka protocol
 //! * `sample`: the workloads and their results; `report`: the tables and targets
 
 mod queues;
+mod rabbitmq;
 mod report;
 mod sample;
 mod systems;

@@ -12,8 +12,8 @@ use std::{env, fs};
 use anyhow::{Context as _, ensure};
 
 use super::{EVENT_TYPE, STREAMS};
+use crate::children::Children;
 use crate::harness::ports::free_ports;
-use crate::peers::children::Children;
 use crate::produce::random_bytes;
 
 const PROGRAMS: [&str; 5] = ["postgres", "initdb", "pg_ctl", "psql", "pgbench"];

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use anyhow::Context as _;
 use kontiki_client::Client;
 
+use super::rabbitmq::RabbitMq;
 use super::sample::Role;
 use crate::cluster::Cluster;
-use crate::peers::rabbitmq::RabbitMq;
 use crate::stats::ResourceUsage;
 use crate::wire::amqp::Connection;
 use crate::{BenchArgs, blocking, progress};

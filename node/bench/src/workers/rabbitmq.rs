@@ -1,5 +1,7 @@
 //! Starts and controls a RabbitMQ cluster.
 
+mod config;
+
 use std::ffi::OsString;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -9,9 +11,9 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 
+use self::config::Ports;
+use crate::children::{Children, find_in_path};
 use crate::harness::ports::free_ports;
-use crate::peers::children::{Children, find_in_path};
-use crate::peers::config::{self, Ports};
 
 /// Timeout for a node to accept connections.
 const READY_TIMEOUT: Duration = Duration::from_secs(120);
