@@ -1,14 +1,19 @@
 //! Reads lines from a possibly unbounded input, and yields each line as soon as it is complete.
 
+mod transcoder;
+
 use std::collections::VecDeque;
-use std::io::{self, Read};
+use std::io::{self, BufRead, BufReader, Cursor, Read};
 
-use encoding_rs::{Decoder, DecoderResult, Encoding, UTF_8};
+use encoding_rs::{Encoding, UTF_8};
 
+use self::transcoder::transcode;
 use super::InputEncoding;
 
 /// Size of one read from the input, in bytes.
 const CHUNK_BYTES: usize = 64 << 10;
+/// Size of the longest byte-order mark.
+const BOM_BYTES_MAX: usize = 3;
 /// Maximum line length in bytes. No record can be larger than this.
 const LINE_BYTES_MAX: usize = 64 << 20;
 /// Blank lines are held back, so that trailing ones can be dropped. If there are more than this
@@ -53,6 +58,12 @@ pub enum LineError {
          mark, or --encoding bytes to read raw lines"
     )]
     Nul(u64),
+    /// The input has carriage returns but no line feed, so it would be read as a single line.
+    #[error(
+        "the lines end with CR only: convert the input with tr '\\r' '\\n', or use --encoding \
+         bytes to read it as one line"
+    )]
+    CarriageReturnsOnly,
     /// A line exceeds the length limit, which bounds memory use.
     #[error(
         "line {0} exceeds the limit of 64 MiB: use `kontiki produce --file` to split a \
@@ -61,69 +72,60 @@ pub enum LineError {
     TooLong(u64),
 }
 
-/// An iterator over the lines of an input. Lines end with LF or CRLF, or with CR if the input has
-/// no LF at all. Trailing blank lines are dropped, unless all lines are blank.
-pub struct LineReader<R> {
-    source: R,
-    state: DecodeState,
+/// An iterator over the lines of an input. Lines end with LF or CRLF. Trailing blank lines are
+/// dropped, unless all lines are blank.
+pub struct LineReader<'a> {
+    /// The input after its byte-order mark. Encodings other than UTF-8 are converted to UTF-8.
+    source: Box<dyn BufRead + 'a>,
+    /// The encoding of the byte-order mark, or else the requested one.
+    encoding: InputEncoding,
     /// Callback for the first line that is not valid text. If set, such lines are yielded unchanged
     /// instead of failing.
     on_invalid: Option<fn(&LineError)>,
-    chunk: Box<[u8]>,
-    /// Buffer of decoded input.
-    text: Vec<u8>,
-    /// Offset in `text` at which the next line starts.
-    begin: usize,
-    /// Offset up to which `text` has been searched for a line ending.
-    searched: usize,
-    /// The byte that ends a line: `\n`, or `\r` if the whole input contains no `\n`.
-    line_end: u8,
     /// Number of the last line read.
     number: u64,
     source_ended: bool,
-    malformed: bool,
     invalid_reported: bool,
     /// Lines ready to be yielded.
     ready: VecDeque<Line>,
+    /// Blank lines that are dropped unless text follows them.
     blank: Vec<Line>,
     any_text: bool,
 }
 
-/// The decoding state of the reader.
-enum DecodeState {
-    /// Initial state: checking for a byte-order mark. If there is none, this encoding is used.
-    Detecting(&'static Encoding),
-    /// UTF-8, validated line by line.
-    Utf8,
-    /// Another encoding, converted to UTF-8.
-    Transcoding(Decoder),
-    /// Raw bytes without decoding.
-    Bytes,
-}
-
-impl<R: Read> LineReader<R> {
-    /// Creates a reader. No input is read until the first line is requested.
-    pub fn new(source: R, input_encoding: InputEncoding) -> Self {
-        Self {
+impl<'a> LineReader<'a> {
+    /// Creates a reader. It waits for the first bytes of the input, which may be a byte-order mark.
+    pub fn new(source: impl Read + 'a, mut encoding: InputEncoding) -> Result<Self, LineError> {
+        let mut source = BufReader::with_capacity(CHUNK_BYTES, source);
+        // No mark contains a line feed, so a short first line does not wait for more input.
+        let mut head = Vec::new();
+        source.by_ref().take(BOM_BYTES_MAX as u64).read_until(b'\n', &mut head)?;
+        // A terminal reports the end of its input only once, and would block in another read.
+        let has_ended = head.len() < BOM_BYTES_MAX && !head.ends_with(b"\n");
+        let rest = source.take(if has_ended { 0 } else { u64::MAX });
+        if encoding != InputEncoding::Bytes
+            && let Some((marked, bom_len)) = Encoding::for_bom(&head)
+        {
+            encoding = InputEncoding::Text(marked);
+            head.drain(..bom_len);
+        }
+        let input = Cursor::new(head).chain(rest);
+        let source: Box<dyn BufRead + 'a> = match encoding {
+            InputEncoding::Text(other) if other != UTF_8 => Box::new(transcode(input, other)),
+            // UTF-8 is validated line by line, so that an invalid line can be tolerated.
+            InputEncoding::Text(_) | InputEncoding::Bytes => Box::new(input),
+        };
+        Ok(Self {
             source,
-            state: match input_encoding {
-                InputEncoding::Text(encoding) => DecodeState::Detecting(encoding),
-                InputEncoding::Bytes => DecodeState::Bytes,
-            },
+            encoding,
             on_invalid: None,
-            chunk: vec![0; CHUNK_BYTES].into(),
-            text: Vec::new(),
-            begin: 0,
-            searched: 0,
-            line_end: b'\n',
             number: 0,
             source_ended: false,
-            malformed: false,
             invalid_reported: false,
             ready: VecDeque::new(),
             blank: Vec::new(),
             any_text: false,
-        }
+        })
     }
 
     /// Passes lines with invalid text through unchanged instead of failing, so that one bad
@@ -135,146 +137,69 @@ impl<R: Read> LineReader<R> {
     }
 
     fn is_text(&self) -> bool {
-        !matches!(self.state, DecodeState::Bytes)
+        self.encoding != InputEncoding::Bytes
     }
 
     /// Returns the next line, even if it is blank.
     fn next_line(&mut self) -> Result<Option<Line>, LineError> {
-        loop {
-            let rest = &self.text[self.searched..];
-            if let Some(length) = rest.iter().position(|byte| *byte == self.line_end) {
-                let end = self.searched + length;
-                return self.take_line(end, end + 1).map(Some);
+        if self.source_ended {
+            return Ok(None);
+        }
+        self.number += 1;
+        let mut bytes = Vec::new();
+        let limit = LINE_BYTES_MAX as u64 + 1;
+        let result = self.source.by_ref().take(limit).read_until(b'\n', &mut bytes);
+        if result.map_err(|error| self.read_error(error))? == 0 {
+            self.source_ended = true;
+            return Ok(None);
+        }
+        self.source_ended = bytes.pop_if(|last| *last == b'\n').is_none();
+        if bytes.len() > LINE_BYTES_MAX {
+            return Err(LineError::TooLong(self.number));
+        }
+        if self.is_text() {
+            // Strips all trailing carriage returns, because some programs write two.
+            while bytes.ends_with(b"\r") {
+                bytes.pop();
             }
-            self.searched = self.text.len();
-            if !self.source_ended {
-                self.text.drain(..self.begin);
-                self.searched -= self.begin;
-                self.begin = 0;
-                if self.text.len() > LINE_BYTES_MAX {
-                    return Err(LineError::TooLong(self.number + 1));
-                }
-                self.read()?;
-                continue;
+            self.validate(&bytes)?;
+        }
+        Ok(Some(Line { number: self.number, bytes }))
+    }
+
+    fn read_error(&self, error: io::Error) -> LineError {
+        match self.encoding {
+            InputEncoding::Text(encoding) if error.kind() == io::ErrorKind::InvalidData => {
+                LineError::Malformed(self.number, encoding.name())
             }
-            if let DecodeState::Transcoding(decoder) = &self.state
-                && self.malformed
-            {
-                return Err(LineError::Malformed(self.number + 1, decoder.encoding().name()));
-            }
-            let rest = &self.text[self.begin..];
-            if rest.is_empty() {
-                return Ok(None);
-            }
-            if self.is_text() && self.number == 0 && rest.contains(&b'\r') {
-                self.line_end = b'\r';
-                self.searched = self.begin;
-                continue;
-            }
-            let end = self.text.len();
-            return self.take_line(end, end).map(Some);
+            InputEncoding::Text(_) | InputEncoding::Bytes => LineError::Io(error),
         }
     }
 
-    /// Consumes and validates the line that ends at `end`. The following line starts at `next`.
-    fn take_line(&mut self, mut end: usize, next: usize) -> Result<Line, LineError> {
-        self.number += 1;
-        if self.is_text() {
-            // Strips all trailing carriage returns, because some programs write two.
-            while end > self.begin && self.text[end - 1] == b'\r' {
-                end -= 1;
-            }
-        }
-        let bytes = self.text[self.begin..end].to_vec();
-        (self.begin, self.searched) = (next, next);
-        let error = if self.is_text() && bytes.contains(&0) {
+    /// Checks that the line just read is text, or that invalid lines are tolerated.
+    fn validate(&mut self, line: &[u8]) -> Result<(), LineError> {
+        let error = if line.contains(&0) {
             LineError::Nul(self.number)
-        } else if matches!(self.state, DecodeState::Utf8) && std::str::from_utf8(&bytes).is_err() {
+        } else if std::str::from_utf8(line).is_err() {
             LineError::NotUtf8(self.number)
+        } else if self.number == 1 && self.source_ended && line.contains(&b'\r') {
+            LineError::CarriageReturnsOnly
         } else {
-            return Ok(Line { number: self.number, bytes });
+            return Ok(());
         };
         match self.on_invalid {
             Some(on_invalid) if self.any_text => {
                 if !std::mem::replace(&mut self.invalid_reported, true) {
                     on_invalid(&error);
                 }
-                Ok(Line { number: self.number, bytes })
+                Ok(())
             }
             _ => Err(error),
         }
     }
-
-    /// Reads one chunk of input, blocking only if none is available.
-    fn read(&mut self) -> Result<(), LineError> {
-        let count = loop {
-            match self.source.read(&mut self.chunk) {
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                result => break result?,
-            }
-        };
-        self.source_ended = count == 0;
-        if let DecodeState::Detecting(encoding) = self.state {
-            self.text.extend_from_slice(&self.chunk[..count]);
-            self.detect_encoding(encoding);
-            return Ok(());
-        }
-        let input = std::mem::take(&mut self.chunk);
-        self.decode(&input[..count]);
-        self.chunk = input;
-        Ok(())
-    }
-
-    /// Selects the encoding once enough bytes have arrived to detect a byte-order mark.
-    fn detect_encoding(&mut self, encoding: &'static Encoding) {
-        let bom = Encoding::for_bom(&self.text);
-        let boms: [&[u8]; 3] = [b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff"];
-        let is_bom_prefix =
-            bom.is_none() && boms.iter().any(|bom_len| bom_len.starts_with(&self.text));
-        if is_bom_prefix && !self.source_ended {
-            return;
-        }
-        let (encoding, bom_len) = bom.unwrap_or((encoding, 0));
-        let initial_bytes = self.text.split_off(bom_len);
-        self.text.clear();
-        self.searched = 0;
-        self.state = if encoding == UTF_8 {
-            DecodeState::Utf8
-        } else {
-            DecodeState::Transcoding(encoding.new_decoder_without_bom_handling())
-        };
-        self.decode(&initial_bytes);
-    }
-
-    fn decode(&mut self, mut input: &[u8]) {
-        let DecodeState::Transcoding(decoder) = &mut self.state else {
-            self.text.extend_from_slice(input);
-            return;
-        };
-        loop {
-            let begin = self.text.len();
-            // One input byte decodes to at most 3 bytes. Add 16, because the decoder always needs
-            // room for a whole character.
-            self.text.resize(begin + 3 * input.len() + 16, 0);
-            let output = &mut self.text[begin..];
-            let (result, read, output_len) =
-                decoder.decode_to_utf8_without_replacement(input, output, self.source_ended);
-            self.text.truncate(begin + output_len);
-            input = &input[read..];
-            match result {
-                DecoderResult::InputEmpty => return,
-                DecoderResult::OutputFull => {}
-                DecoderResult::Malformed(..) => {
-                    // The lines before the malformed sequence are still yielded.
-                    (self.source_ended, self.malformed) = (true, true);
-                    return;
-                }
-            }
-        }
-    }
 }
 
-impl<R: Read> Iterator for LineReader<R> {
+impl Iterator for LineReader<'_> {
     type Item = Result<Line, LineError>;
 
     fn next(&mut self) -> Option<Self::Item> {

@@ -47,7 +47,7 @@ impl Lines {
             return Ok(());
         }
         let start = self.input.stream_position()?;
-        for line in LineReader::new(&self.input, self.encoding) {
+        for line in LineReader::new(&self.input, self.encoding)? {
             line.map_err(CommandError::from).and_then(&mut check)?;
         }
         self.input.seek(SeekFrom::Start(start))?;
@@ -59,7 +59,14 @@ impl Lines {
         let (lines, receiver) = mpsc::channel(LINES_MAX);
         let runtime = Handle::current();
         std::thread::spawn(move || {
-            let mut reader = LineReader::new(self.input, self.encoding);
+            let mut reader = match LineReader::new(self.input, self.encoding) {
+                Ok(reader) => reader,
+                Err(error) => {
+                    // The send fails only if the command has already ended.
+                    let _ = lines.blocking_send(Err(CommandError::from(error)));
+                    return;
+                }
+            };
             if self.is_default_encoding {
                 // Only piped input can still have invalid lines here: a regular file was validated
                 // in advance.
