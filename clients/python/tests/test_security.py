@@ -121,6 +121,14 @@ def test_incomplete_settings_are_refused(settings):
         kontiki.Client("127.0.0.1:1", security=Security(**settings))
 
 
+@pytest.mark.parametrize("data", ["Grüße".encode("cp1252"), "Grüße".encode("utf-16")[:-1]])
+def test_a_password_file_that_cannot_be_decoded_is_refused(tmp_path, data):
+    path = tmp_path / "password"
+    path.write_bytes(data)
+    with pytest.raises(kontiki.InvalidError, match="is not UTF-8"):
+        Login(Security(user="ann", password_file=path))
+
+
 def test_a_token_file_is_read_again(tmp_path, monkeypatch):
     monkeypatch.setattr("kontiki.security._TOKEN_CACHE_SECONDS", 0)
     path = tmp_path / "token"

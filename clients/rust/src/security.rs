@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use encoding_rs::Encoding;
 use futures_util::future::BoxFuture;
 use http_body_util::BodyExt;
 use kontiki_proto::v1;
@@ -235,22 +236,19 @@ impl Security {
     }
 }
 
+/// Reads a file. Text with a byte-order mark, as Windows tools write it, is converted to UTF-8.
 fn read(path: &Path) -> Result<Vec<u8>, Error> {
-    let to_error = |error| Error::invalid(format!("failed to read {}: {error}", path.display()));
-    std::fs::read(path).map(to_utf8).map_err(to_error)
+    let failed =
+        |reason: String| Error::invalid(format!("failed to read {}: {reason}", path.display()));
+    let bytes = std::fs::read(path).map_err(|error| failed(error.to_string()))?;
+    to_utf8(bytes).map_err(failed)
 }
 
-/// Converts text with a byte-order mark, as Windows tools write it, to UTF-8 without the mark.
-fn to_utf8(bytes: Vec<u8>) -> Vec<u8> {
-    let utf16 = |text: &[u8], unit: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> = text.as_chunks::<2>().0.iter().copied().map(unit).collect();
-        String::from_utf16_lossy(&units).into_bytes()
-    };
-    match bytes.as_slice() {
-        [0xef, 0xbb, 0xbf, text @ ..] => text.to_vec(),
-        [0xff, 0xfe, text @ ..] => utf16(text, u16::from_le_bytes),
-        [0xfe, 0xff, text @ ..] => utf16(text, u16::from_be_bytes),
-        _ => bytes,
+fn to_utf8(bytes: Vec<u8>) -> Result<Vec<u8>, String> {
+    let Some((encoding, bom_len)) = Encoding::for_bom(&bytes) else { return Ok(bytes) };
+    match encoding.decode_without_bom_handling_and_without_replacement(&bytes[bom_len..]) {
+        Some(text) => Ok(text.into_owned().into_bytes()),
+        None => Err(format!("it is not valid {}: save it as UTF-8", encoding.name())),
     }
 }
 
@@ -370,7 +368,15 @@ mod tests {
     #[test]
     fn files_with_a_byte_order_mark_are_converted_to_utf8() {
         for file in [&b"ab"[..], b"\xef\xbb\xbfab", b"\xff\xfea\0b\0", b"\xfe\xff\0a\0b"] {
-            assert_eq!(to_utf8(file.to_vec()), b"ab", "{file:?}");
+            assert_eq!(to_utf8(file.to_vec()), Ok(b"ab".to_vec()), "{file:?}");
+        }
+    }
+
+    #[test]
+    fn malformed_utf_16_is_refused() {
+        for file in [&b"\xff\xfea\0b"[..], b"\xff\xfe\0\xd8a\0"] {
+            let error = to_utf8(file.to_vec()).expect_err("a character is incomplete");
+            assert_eq!(error, "it is not valid UTF-16LE: save it as UTF-8");
         }
     }
 

@@ -141,17 +141,22 @@ def _bearer(token: str) -> str:
 
 
 def _read_pem(path: str | Path) -> bytes:
-    text = _read(path)
+    # The text around the PEM blocks is ignored, and may be in any encoding.
+    text = _read(path, errors="replace")
     if "-----BEGIN " not in text:
         raise InvalidError(f"{str(path)!r} is not a PEM file")
     return text.encode()
 
 
-def _read(path: str | Path) -> str:
+def _read(path: str | Path, errors: str = "strict") -> str:
     try:
         data = Path(path).read_bytes()
     except OSError as error:
         raise InvalidError(f"failed to read {str(path)!r}: {error.strerror}") from None
     # Windows tools write a byte-order mark.
     is_utf16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-    return data.decode("utf-16" if is_utf16 else "utf-8-sig", errors="replace")
+    try:
+        return data.decode("utf-16" if is_utf16 else "utf-8-sig", errors)
+    except UnicodeDecodeError:
+        # The original error contains the secret.
+        raise InvalidError(f"{str(path)!r} is not UTF-8 text: save it as UTF-8") from None
