@@ -61,14 +61,19 @@ fn failed(path: &Path) -> impl Fn(io::Error) -> KeyFileError {
     move |reason| KeyFileError::Io { path: path.to_owned(), reason }
 }
 
-fn read(path: &Path) -> Result<String, KeyFileError> {
+fn read_bytes(path: &Path) -> Result<Vec<u8>, KeyFileError> {
     let (file, mut bytes) = (File::open(path).map_err(failed(path))?, Vec::new());
     file.take(BYTES_MAX + 1).read_to_end(&mut bytes).map_err(failed(path))?;
     if bytes.len() as u64 > BYTES_MAX {
         let reason = format!("is larger than {BYTES_MAX} bytes");
         return Err(KeyFileError::Invalid { path: path.to_owned(), reason });
     }
-    Ok(String::from_utf8_lossy(&kontiki_text::to_utf8(bytes))
+    Ok(bytes)
+}
+
+/// Reads a file only for its keys, so its comments may be in any encoding.
+fn read(path: &Path) -> Result<String, KeyFileError> {
+    Ok(String::from_utf8_lossy(&kontiki_text::to_utf8(read_bytes(path)?))
         .trim_start_matches('\u{feff}')
         .to_owned())
 }
@@ -143,9 +148,12 @@ impl KeyFile {
     pub fn rotate(path: &Path) -> Result<Self, KeyFileError> {
         // A symbolic link must keep leading to the keys.
         let path = &path.canonicalize().map_err(failed(path))?;
-        let old = read(path)?;
-        Self::parse_to_encrypt(path, &old)?;
-        let text = Self::text(&Key::generate()) + &old;
+        // The comments are written back, so all of the file must be readable.
+        let bytes = read_bytes(path)?;
+        let old = kontiki_text::decode(&bytes).map_err(io::Error::other).map_err(failed(path))?;
+        let old = old.trim_start_matches('\u{feff}');
+        Self::parse_to_encrypt(path, old)?;
+        let text = Self::text(&Key::generate()) + old;
         if text.len() as u64 > BYTES_MAX {
             let reason = format!("would exceed {BYTES_MAX} bytes; remove unused keys");
             return Err(KeyFileError::Invalid { path: path.to_owned(), reason });
@@ -232,6 +240,18 @@ mod tests {
         let text = format!("\u{feff}{}", KeyFile::text(&key));
         fs::write(&path, Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes))).unwrap();
         assert_eq!(KeyFile::load_to_encrypt(&path).unwrap().0, [key]);
+    }
+
+    #[test]
+    fn a_comment_in_another_encoding_is_ignored_but_never_rewritten() {
+        let dir = tempfile::tempdir().unwrap();
+        let (path, key) = (dir.path().join("keys"), Key::generate());
+        let bytes = [&b"# Schl\xfcssel\n"[..], KeyFile::text(&key).as_bytes()].concat();
+        fs::write(&path, &bytes).unwrap();
+        assert_eq!(KeyFile::load_to_encrypt(&path).unwrap().0, [key]);
+        let error = KeyFile::rotate(&path).unwrap_err().to_string();
+        assert!(error.ends_with("line 1 is not UTF-8: save it as UTF-8"), "{error}");
+        assert_eq!(fs::read(&path).unwrap(), bytes);
     }
 
     #[test]
