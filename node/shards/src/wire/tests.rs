@@ -236,3 +236,75 @@ fn waits_for_replicas_and_feeds_are_frozen() {
     }
     assert_eq!(hex(&Response::Replicated(true).encode()), "0182182881f5");
 }
+
+/// The requests that the tests above do not cover. Each encoding has the version, the variant's
+/// number, and its fields.
+fn other_requests() -> Vec<(Request, &'static str)> {
+    let read_events = |partition| Request::ReadEvents {
+        request: vec![7],
+        wait_ms: 8,
+        partition,
+        bytes_max: None,
+    };
+    let positions = Positions { subscription: 7, partitions: vec![8] };
+    let digests =
+        DigestQuery { partition: 1, attempt: 2, sequence: 3, start: vec![4], end: vec![5] };
+    vec![
+        (Request::Peek(Peek { queue: 7, from: 8, max: 9 }), "01 8204 8183070809"),
+        (Request::Queues(vec![7]), "01 8205 818107"),
+        (Request::Group { request: vec![7], once: true }, "01 820c 824107f5"),
+        (Request::AppendEvents(vec![7]), "01 820e 814107"),
+        (read_events(Some(9)), "01 820f 8341070809"),
+        (read_events(None), "01 820f 82410708"),
+        (Request::Lookup(vec![7]), "01 8210 814107"),
+        (Request::FeedPauses(positions), "01 8211 8182078108"),
+        (Request::Tracking(vec![7]), "01 8212 814107"),
+        (call::GatewayHeartbeat(7, 8).into_message(), "01 8213 820708"),
+        (call::PurgeRefused(7, 8).into_message(), "01 8216 820708"),
+        (call::SkipDamaged(7, 8).into_message(), "01 8217 820708"),
+        (Request::CopiedBytes(7), "01 821818 8107"),
+        (Request::CopiedRanges(digests), "01 821819 818501020341044105"),
+        (Request::EventVisibility(vec![7]), "01 82181e 814107"),
+        (Request::Expiring(vec![7]), "01 82182f 818107"),
+        (Request::CheckLeases(7, vec![(8, 9)]), "01 821835 820781820809"),
+    ]
+}
+
+/// Like [`other_requests`], for responses.
+fn other_responses() -> Vec<(Response, &'static str)> {
+    let skipped = Skipped { first_offset: 7, last_offset: 8, records: 9 };
+    vec![
+        (Response::Received(Vec::new()), "01 8203 8180"),
+        (Response::Peeked { messages: Vec::new(), next: Some(7) }, "01 8204 828007"),
+        (Response::Peeked { messages: Vec::new(), next: None }, "01 8204 8180"),
+        (Response::Queues(Vec::new()), "01 8205 8180"),
+        (Response::Recorded, "01 8206 80"),
+        (Response::Group(vec![7]), "01 820c 814107"),
+        (Response::Events(vec![7]), "01 820e 814107"),
+        (Response::Lookup(vec![7]), "01 8210 814107"),
+        (Response::FeedPauses(vec!["a".to_owned()], vec![7]), "01 8211 828161618107"),
+        (Response::Tracking(vec![7]), "01 8212 814107"),
+        (Response::GatewayConsumers(Some(vec![(7, 8)])), "01 8213 8181820708"),
+        (Response::GatewayConsumers(None), "01 8213 80"),
+        (Response::ConsumerStored { released: 7 }, "01 8214 8107"),
+        (Response::Purged { removed: 7, more: true }, "01 8216 8207f5"),
+        (Response::Skipped(skipped), "01 8217 8183070809"),
+        (Response::CopiedBytes(Some(7)), "01 821818 8107"),
+        (Response::CopiedBytes(None), "01 821818 80"),
+        (Response::CopiedRanges(Vec::new()), "01 821819 8180"),
+        (Response::Expiring(vec![7]), "01 82182f 818107"),
+        (Response::LeasesEnded(vec![true]), "01 821835 8181f5"),
+    ]
+}
+
+#[test]
+fn all_other_encodings_are_frozen() {
+    for (request, frozen) in other_requests() {
+        assert_eq!(hex(&request.encode()), frozen.replace(' ', ""), "{request:?}");
+        assert_eq!(Request::decode(&request.encode()), Ok(request));
+    }
+    for (response, frozen) in other_responses() {
+        assert_eq!(hex(&response.encode()), frozen.replace(' ', ""), "{response:?}");
+        assert_eq!(Response::decode(&response.encode()), Ok(response));
+    }
+}
