@@ -68,7 +68,7 @@ impl ReadHandler for Services {
                 Request::Select(select) => return self.log.serve_select(&reading, &select).await,
                 Request::Positions(query) => return Log::serve_positions(&reading, &query).await,
                 Request::Attach(attach) => return self.log.serve_attach(&reading, attach).await,
-                Request::Replicated { replicas, wait_ms } => {
+                Request::Replicated(replicas, wait_ms) => {
                     return Log::serve_replicated(&reading, replicas, wait_ms).await;
                 }
                 Request::FeedPauses(query) => {
@@ -78,14 +78,12 @@ impl ReadHandler for Services {
                     self.feeds.serve_demand(SubscriptionId(feed));
                     return Ok(Response::Recorded.into());
                 }
-                Request::Group { request: query, .. } => {
-                    return self.groups.serve(&reading, &query).await;
-                }
+                Request::Group(query, _) => return self.groups.serve(&reading, &query).await,
                 Request::Transaction(query) => return Transactions::serve(&reading, &query).await,
                 Request::AppendEvents(appends) => {
                     return self.events.serve_append(&reading, &appends).await;
                 }
-                Request::ReadEvents { request: query, wait_ms, bytes_max, .. } => {
+                Request::ReadEvents(query, wait_ms, _, bytes_max) => {
                     return self.events.serve_read(&reading, &query, wait_ms, bytes_max).await;
                 }
                 Request::EventVisibility(query) => {
@@ -93,10 +91,10 @@ impl ReadHandler for Services {
                 }
                 Request::Lookup(query) => return self.lookups.serve(&reading, &query).await,
                 Request::Tracking(query) => return Tracking::serve(&reading, &query).await,
-                Request::PurgeRefused { queue, before } => {
+                Request::PurgeRefused(queue, before) => {
                     return self.queues.purge_refused(&reading, PartitionId(queue), before).await;
                 }
-                Request::SkipDamaged { partition, offset } => {
+                Request::SkipDamaged(partition, offset) => {
                     let (partition, offset) = (PartitionId(partition), Offset(offset));
                     return Box::pin(kontiki_events::skip::serve(&reading, partition, offset))
                         .await;
@@ -113,7 +111,7 @@ impl ReadHandler for Services {
                 Request::Redrives(queue) => QueueRequest::Redrives(PartitionId(queue)),
                 Request::CheckLeases(queue, all) => QueueRequest::Leases(PartitionId(queue), all),
                 Request::Consumer(consumer) => QueueRequest::Consumer(consumer),
-                Request::GatewayHeartbeat { gateway, digest } => {
+                Request::GatewayHeartbeat(gateway, digest) => {
                     QueueRequest::Heartbeat { gateway, digest }
                 }
             };

@@ -105,7 +105,7 @@ impl Node {
         };
         // Do not retry a receive: if its response was lost, the messages that it leased stay
         // unavailable until their leases expire.
-        let retries = if request.is_at_most_once() { Retries::Unsafe } else { Retries::Safe };
+        let retries = if request.is_repeatable() { Retries::Safe } else { Retries::Unsafe };
         // A long poll waits for a lost quorum to return, but no longer than it would wait for data.
         let wait = Duration::from_millis(request.wait_ms().into());
         let quorum_deadline = deadline.min(Instant::now() + wait);

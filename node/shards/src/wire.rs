@@ -1,5 +1,5 @@
 //! The encoding of read requests and responses between nodes: one version byte, then CBOR whose
-//! field and variant numbers are append-only.
+//! field and variant numbers are append-only. The table in [`call`] declares the requests.
 
 // Most field names are self-explanatory.
 #![allow(missing_docs)]
@@ -7,21 +7,21 @@
 pub mod call;
 mod isolation;
 mod moves;
+mod peer_request;
 mod queue;
 mod select;
 mod size;
-mod timing;
 
 use bytes::Bytes;
 use kontiki_state::codec::{self, Undecodable};
 use kontiki_state::partition::Jumps;
-use kontiki_state::queue::RedriveTask;
 use kontiki_storage::id::NodeId;
 use minicbor::{Decode, Encode};
 
-pub use self::call::PeerRequest;
+pub use self::call::{Request, Response};
 pub use self::isolation::Isolation;
 pub use self::moves::{DigestQuery, RangeDigest};
+pub use self::peer_request::PeerRequest;
 pub use self::queue::{
     Attachment, Consumer, ConsumerEvent, DeliveredMessage, Peek, QueueConsumers, QueueCounts,
     Receive,
@@ -46,138 +46,6 @@ pub fn encode<T: Encode<()>>(message: &T) -> Vec<u8> {
 /// The message is corrupt, or from a newer release.
 pub fn decode<'b, T: Decode<'b, ()>>(bytes: &'b [u8]) -> Result<T, Error> {
     Ok(codec::decode(VERSION, bytes)?)
-}
-
-/// A read request to the leader of a shard. Partitions are identified by their ids.
-///
-/// The number 41 is reserved.
-#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
-pub enum Request {
-    /// Fetch records.
-    #[n(0)]
-    Fetch(#[n(0)] Fetch),
-    /// Look up offsets.
-    #[n(1)]
-    Offsets(#[n(0)] Vec<OffsetQuery>),
-    /// Get the start offset, end offset and size of partitions.
-    #[n(2)]
-    Sizes(#[n(0)] Vec<u64>),
-    /// Lease messages of a queue to the caller.
-    #[n(3)]
-    Receive(#[n(0)] Receive),
-    /// Read messages of a queue without leasing them.
-    #[n(4)]
-    Peek(#[n(0)] Peek),
-    /// Get the message counts of queues.
-    #[n(5)]
-    Queues(#[n(0)] Vec<u64>),
-    /// Fetch records that match a filter.
-    #[n(8)]
-    Select(#[n(0)] Select),
-    /// Get the committed positions of a durable subscription.
-    #[n(9)]
-    Positions(#[n(0)] Positions),
-    /// Register or unregister the consumer of a durable subscription; sent to the catalog's leader.
-    #[n(10)]
-    Attach(#[n(0)] Attach),
-    /// Tell a queue's leader about a consumer event, such as a disconnect.
-    #[n(6)]
-    Consumer(#[n(0)] Consumer),
-    /// List the redrives of a queue: tasks that move its messages to other queues.
-    #[n(11)]
-    Redrives(#[n(0)] u64),
-    /// Remove a queue's dead letters below the offset `before` that their target refuses.
-    #[n(22)]
-    PurgeRefused {
-        #[n(0)]
-        queue: u64,
-        #[n(1)]
-        before: u64,
-    },
-    /// Give up the lost batch that contains an offset.
-    #[n(23)]
-    SkipDamaged {
-        #[n(0)]
-        partition: u64,
-        #[n(1)]
-        offset: u64,
-    },
-    /// A consumer group request, in the encoding of the consumer group service.
-    #[n(12)]
-    Group {
-        /// The encoded request.
-        #[cbor(n(0), with = "minicbor::bytes")]
-        request: Vec<u8>,
-        /// Whether the request must be served at most once, because it is not idempotent.
-        #[n(1)]
-        once: bool,
-    },
-    /// A read of transactional state, in the encoding of the transaction service.
-    #[n(13)]
-    Transaction(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
-    /// Appends of events, in the encoding of the event service.
-    #[n(14)]
-    AppendEvents(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
-    /// A read of events, in the encoding of the event service.
-    #[n(15)]
-    ReadEvents {
-        /// The encoded request.
-        #[cbor(n(0), with = "minicbor::bytes")]
-        request: Vec<u8>,
-        /// The time to wait for new events.
-        #[n(1)]
-        wait_ms: u32,
-        /// The store, against whose share of a link the response counts.
-        #[n(2)]
-        partition: Option<u64>,
-        /// The size to which the leader cuts the page for a full link.
-        #[cbor(skip)]
-        bytes_max: Option<u32>,
-    },
-    /// Get the state of events, in the encoding of the event service.
-    #[n(30)]
-    EventVisibility(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
-    /// A lookup by key, in the encoding of the lookup service.
-    #[n(16)]
-    Lookup(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
-    /// Get the reasons why a feed is paused in these partitions.
-    #[n(17)]
-    FeedPauses(#[n(0)] Positions),
-    /// A share consumer waits for the records of this feed.
-    #[n(52)]
-    FeedDemand(#[n(0)] u64),
-    /// A search for messages, in the encoding of the tracking service.
-    #[n(18)]
-    Tracking(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
-    /// Keeps the queue consumers of a process attached.
-    #[n(19)]
-    GatewayHeartbeat {
-        /// The random id of the process.
-        #[n(0)]
-        gateway: u64,
-        /// The exclusive or of the keys of its consumers in this shard.
-        #[n(1)]
-        digest: u64,
-    },
-    /// Wait until this many replicas have all entries that are committed now.
-    #[n(40)]
-    Replicated {
-        #[n(0)]
-        replicas: u32,
-        #[n(1)]
-        wait_ms: u32,
-    },
-    /// The progress of copying a moving partition to the shard.
-    #[n(24)]
-    CopiedBytes(#[n(0)] u64),
-    #[n(25)]
-    CopiedRanges(#[n(0)] DigestQuery),
-    /// The number of records that each partition deletes at the end of its grace period.
-    #[n(47)]
-    Expiring(#[n(0)] Vec<u64>),
-    /// Check a queue's leases, each an offset and a number.
-    #[n(53)]
-    CheckLeases(#[n(0)] u64, #[n(1)] Vec<(u64, u64)>),
 }
 
 /// One part of [`Response::Queues`].
@@ -258,94 +126,6 @@ pub enum Counting {
     /// Returns the offset that is this many records earlier for a reader with this isolation.
     #[n(1)]
     Back(#[n(0)] u64, #[n(1)] Isolation),
-}
-
-/// The response to the corresponding [`Request`], with one part for each partition, in request
-/// order.
-#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
-pub enum Response {
-    #[n(0)]
-    Fetched(#[n(0)] Vec<FetchedPart>),
-    #[n(1)]
-    Offsets(#[n(0)] Vec<FoundPart>),
-    #[n(2)]
-    Sizes(#[n(0)] Vec<SizePart>),
-    #[n(3)]
-    Received(#[n(0)] Vec<DeliveredMessage>),
-    #[n(4)]
-    Peeked {
-        #[n(0)]
-        messages: Vec<DeliveredMessage>,
-        /// The offset to continue from; `None` at the end.
-        #[n(1)]
-        next: Option<u64>,
-    },
-    #[n(5)]
-    Queues(#[n(0)] Vec<QueuePart>),
-    /// The result of [`Request::Select`]. Omits partitions that have nothing to report.
-    #[n(8)]
-    Selected(#[n(0)] Vec<SelectedPart>),
-    /// A durable subscription's committed offset in each requested partition; `None` if there is
-    /// none.
-    #[n(9)]
-    Positions(#[n(0)] Vec<Option<u64>>),
-    #[n(10)]
-    Attached(#[n(0)] AttachResponse),
-    #[n(6)]
-    Recorded,
-    /// The redrives with their ids, oldest first.
-    #[n(11)]
-    Redrives(#[n(0)] Vec<(u64, RedriveTask)>),
-    #[n(23)]
-    Skipped(#[n(0)] Skipped),
-    /// The result of [`Request::PurgeRefused`]. With `more`, the caller repeats the request.
-    #[n(22)]
-    Purged {
-        #[n(0)]
-        removed: u64,
-        #[n(1)]
-        more: bool,
-    },
-    #[n(12)]
-    Group(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
-    #[n(13)]
-    Transaction(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
-    /// The result of [`Request::AppendEvents`], [`Request::ReadEvents`] and
-    /// [`Request::EventVisibility`].
-    #[n(14)]
-    Events(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
-    #[n(16)]
-    Lookup(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
-    /// The result of [`Request::FeedPauses`]; a reason is empty if the feed is not paused. The
-    /// numbers are the records that the feed has missed.
-    #[n(17)]
-    FeedPauses(#[n(0)] Vec<String>, #[n(1)] Vec<u64>),
-    #[n(18)]
-    Tracking(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
-    /// The result of [`Request::GatewayHeartbeat`]: the queue and key of each consumer of that
-    /// process, or `None` if they match the digest.
-    #[n(19)]
-    GatewayConsumers(#[n(0)] Option<Vec<(u64, u64)>>),
-    /// The result of [`Request::Consumer`], if the queue stores its consumers.
-    #[n(20)]
-    ConsumerStored {
-        /// The number of delivered messages that a detach has released.
-        #[n(0)]
-        released: u64,
-    },
-    /// The result of [`Request::Replicated`]: whether enough replicas have the entries.
-    #[n(40)]
-    Replicated(#[n(0)] bool),
-    #[n(24)]
-    CopiedBytes(#[n(0)] Option<u64>),
-    /// Empty only if the range has no rows.
-    #[n(25)]
-    CopiedRanges(#[n(0)] Vec<RangeDigest>),
-    #[n(47)]
-    Expiring(#[n(0)] Vec<u64>),
-    /// The result of [`Request::CheckLeases`]: whether each lease has ended.
-    #[n(53)]
-    LeasesEnded(#[n(0)] Vec<bool>),
 }
 
 /// One partition's part of [`Response::Fetched`].

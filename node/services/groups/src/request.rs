@@ -218,7 +218,7 @@ impl Groups {
         let deadline = self.node.default_deadline() + operation.extra_timeout();
         let once = !operation.is_idempotent();
         let request = encode(&GroupRequest { group: group.to_owned(), operation });
-        let request = Request::Group { request, once };
+        let request = Request::Group(request, once);
         Ok(self.node.read_untyped(shard, request, deadline, routing).await?.0)
     }
 }

@@ -400,7 +400,7 @@ async fn peek(queues: &Queues, reading: &ReadContext<'_>, peek: Peek) -> Result<
     let next = left.or(next);
     let (messages, payloads) =
         kept::with_headers(queues, reading, queue, messages, payloads).await?;
-    Ok(ReadOutput { response: Response::Peeked { messages, next }, payloads })
+    Ok(ReadOutput { response: Response::Peeked(messages, next), payloads })
 }
 
 fn scan_messages(

@@ -34,7 +34,7 @@ pub(super) enum Traffic {
 
 impl Traffic {
     pub(super) fn of(request: &Request) -> Self {
-        if matches!(request, Request::Group { .. } | Request::GatewayHeartbeat { .. }) {
+        if matches!(request, Request::Group(..) | Request::GatewayHeartbeat(..)) {
             Self::Group
         } else if request.wait_ms() > 0 {
             Self::LongPoll

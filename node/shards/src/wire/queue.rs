@@ -3,6 +3,7 @@
 use kontiki_state::queue::Action;
 use minicbor::{Decode, Encode};
 
+use super::Request;
 use crate::outbox::Flow;
 use crate::standing::DeliverySender;
 
@@ -72,7 +73,14 @@ pub struct Receive {
     pub flow: Option<Flow>,
 }
 
-/// A report on a queue's consumer; see [`Request::Consumer`](super::Request::Consumer).
+impl Request {
+    /// Returns where the messages of a standing receive go, if this is one.
+    pub(crate) fn deliveries(&self) -> Option<&DeliverySender> {
+        if let Self::Receive(receive) = self { receive.deliveries.as_ref() } else { None }
+    }
+}
+
+/// A report on a queue's consumer; see [`Request::Consumer`].
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Consumer {
     #[n(0)]

@@ -11,7 +11,7 @@ impl Request {
                 | Self::Receive(_)
                 | Self::Peek(_)
                 | Self::Select(_)
-                | Self::ReadEvents { .. }
+                | Self::ReadEvents(..)
                 | Self::Lookup(_)
         )
     }
@@ -29,7 +29,7 @@ impl Request {
             Self::Select(select) => select.partitions.first().map(|part| part.partition),
             Self::Receive(receive) => Some(receive.queue),
             Self::Peek(peek) => Some(peek.queue),
-            Self::ReadEvents { partition, .. } => *partition,
+            Self::ReadEvents(_, _, partition, _) => *partition,
             _ => None,
         }
     }
@@ -42,7 +42,7 @@ impl Request {
             // Below `min_bytes`, the fetch would wait until its timeout.
             Self::Fetch(fetch) => fetch.max_bytes = fetch.max_bytes.min(bytes.max(fetch.min_bytes)),
             Self::Select(select) => select.max_bytes = select.max_bytes.min(bytes),
-            Self::ReadEvents { bytes_max, .. } => *bytes_max = Some(bytes),
+            Self::ReadEvents(.., bytes_max) => *bytes_max = Some(bytes),
             _ => {}
         }
         request

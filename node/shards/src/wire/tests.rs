@@ -226,10 +226,8 @@ fn subscription_encodings_are_frozen() {
 
 #[test]
 fn waits_for_replicas_and_feeds_are_frozen() {
-    let requests = [
-        (Request::Replicated { replicas: 3, wait_ms: 4 }, "01821828820304"),
-        (Request::FeedDemand(7), "018218348107"),
-    ];
+    let requests =
+        [(Request::Replicated(3, 4), "01821828820304"), (Request::FeedDemand(7), "018218348107")];
     for (request, frozen) in requests {
         assert_eq!(hex(&request.encode()), frozen);
         assert_eq!(Request::decode(&request.encode()), Ok(request));
@@ -240,19 +238,14 @@ fn waits_for_replicas_and_feeds_are_frozen() {
 /// The requests that the tests above do not cover. Each encoding has the version, the variant's
 /// number, and its fields.
 fn other_requests() -> Vec<(Request, &'static str)> {
-    let read_events = |partition| Request::ReadEvents {
-        request: vec![7],
-        wait_ms: 8,
-        partition,
-        bytes_max: None,
-    };
+    let read_events = |partition| Request::ReadEvents(vec![7], 8, partition, None);
     let positions = Positions { subscription: 7, partitions: vec![8] };
     let digests =
         DigestQuery { partition: 1, attempt: 2, sequence: 3, start: vec![4], end: vec![5] };
     vec![
         (Request::Peek(Peek { queue: 7, from: 8, max: 9 }), "01 8204 8183070809"),
         (Request::Queues(vec![7]), "01 8205 818107"),
-        (Request::Group { request: vec![7], once: true }, "01 820c 824107f5"),
+        (Request::Group(vec![7], true), "01 820c 824107f5"),
         (Request::AppendEvents(vec![7]), "01 820e 814107"),
         (read_events(Some(9)), "01 820f 8341070809"),
         (read_events(None), "01 820f 82410708"),
@@ -275,8 +268,8 @@ fn other_responses() -> Vec<(Response, &'static str)> {
     let skipped = Skipped { first_offset: 7, last_offset: 8, records: 9 };
     vec![
         (Response::Received(Vec::new()), "01 8203 8180"),
-        (Response::Peeked { messages: Vec::new(), next: Some(7) }, "01 8204 828007"),
-        (Response::Peeked { messages: Vec::new(), next: None }, "01 8204 8180"),
+        (Response::Peeked(Vec::new(), Some(7)), "01 8204 828007"),
+        (Response::Peeked(Vec::new(), None), "01 8204 8180"),
         (Response::Queues(Vec::new()), "01 8205 8180"),
         (Response::Recorded, "01 8206 80"),
         (Response::Group(vec![7]), "01 820c 814107"),
@@ -287,7 +280,7 @@ fn other_responses() -> Vec<(Response, &'static str)> {
         (Response::GatewayConsumers(Some(vec![(7, 8)])), "01 8213 8181820708"),
         (Response::GatewayConsumers(None), "01 8213 80"),
         (Response::ConsumerStored { released: 7 }, "01 8214 8107"),
-        (Response::Purged { removed: 7, more: true }, "01 8216 8207f5"),
+        (Response::Purged(7, true), "01 8216 8207f5"),
         (Response::Skipped(skipped), "01 8217 8183070809"),
         (Response::CopiedBytes(Some(7)), "01 821818 8107"),
         (Response::CopiedBytes(None), "01 821818 80"),
@@ -307,4 +300,32 @@ fn all_other_encodings_are_frozen() {
         assert_eq!(hex(&response.encode()), frozen.replace(' ', ""), "{response:?}");
         assert_eq!(Response::decode(&response.encode()), Ok(response));
     }
+}
+
+#[test]
+fn only_long_polls_wait() {
+    let [(fetch, _), ..] = requests();
+    let long_polls = [
+        fetch,
+        Request::Receive(Receive::default()),
+        Request::Select(Select::default()),
+        Request::ReadEvents(Vec::new(), 1, None, None),
+        Request::Replicated(1, 2),
+    ];
+    for mut request in long_polls {
+        request.set_wait_ms(300);
+        assert_eq!(request.wait_ms(), 300, "{request:?}");
+    }
+    let mut request = Request::Redrives(7);
+    request.set_wait_ms(300);
+    assert_eq!((request.wait_ms(), request), (0, Request::Redrives(7)));
+}
+
+#[test]
+fn requests_that_are_not_idempotent_are_not_repeated() {
+    assert!(!Request::Receive(Receive::default()).is_repeatable());
+    assert!(!Request::AppendEvents(Vec::new()).is_repeatable());
+    assert!(!Request::SkipDamaged(7, 8).is_repeatable());
+    assert!(!Request::Group(Vec::new(), true).is_repeatable());
+    assert!(Request::Group(Vec::new(), false).is_repeatable());
 }

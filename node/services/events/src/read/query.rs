@@ -30,12 +30,7 @@ peer_requests! {
     into Request, from Response::Events(bytes) => decode::<Summary>(&bytes)?;
 
     pub(super) ReadEvents(query: Query, wait_ms: u32) -> Summary =
-        Request::ReadEvents {
-            request: encode(&query),
-            wait_ms,
-            partition: Some(query.partition),
-            bytes_max: None,
-        },
+        Request::ReadEvents(encode(&query), wait_ms, Some(query.partition), None),
         summary => summary;
 }
 

@@ -93,7 +93,8 @@ impl Queues {
         // A node that has lost the leadership finds no refusal, which must not count as success.
         reading.confirm_term(term).await?;
         reading.check_hosted([queue]).await?;
-        Ok(Response::Purged { removed, more: removed >= REQUEST_MAX || is_rerouted }.into())
+        let more = removed >= REQUEST_MAX || is_rerouted;
+        Ok(Response::Purged(removed, more).into())
     }
 
     /// Retries the oldest messages that are parked for `target`; `None` if it refuses them. They
