@@ -143,7 +143,7 @@ impl Backups {
             shards: shards.iter().map(|shard| shard.0).collect(),
             hold_ms: u32::try_from(HOLD_MAX.as_millis()).expect("the constant fits into a u32"),
         };
-        call_peer(node, HOLD_MAX, peer.hold_shards(request)).await.map(drop)
+        check(call_peer(node, HOLD_MAX, peer.hold_shards(request)).await?.failure)
     }
 
     async fn release_on(&self, node: NodeId, backup: BackupId) -> Result<Duration, Error> {
@@ -153,6 +153,7 @@ impl Backups {
         let mut peer = self.peer(node)?;
         let request = ReleaseShardsRequest { backup: backup.0.to_vec().into() };
         let response = call_peer(node, PEER_TIMEOUT, peer.release_shards(request)).await?;
+        check(response.failure)?;
         Ok(Duration::from_millis(response.held_ms.into()))
     }
 
@@ -183,7 +184,7 @@ impl Backups {
         }
         let mut peer = self.peer(node)?;
         let request = KeepCopiesRequest { backup: backup.0.to_vec().into(), end };
-        call_peer(node, PEER_TIMEOUT, peer.keep_copies(request)).await.map(drop)
+        check(call_peer(node, PEER_TIMEOUT, peer.keep_copies(request)).await?.failure)
     }
 }
 
@@ -228,35 +229,19 @@ pub(crate) fn backup_id(bytes: &[u8]) -> Result<BackupId, Error> {
     id.map(BackupId).map_err(|_| Error::invalid("backup id length", bytes.len(), "16 bytes"))
 }
 
-/// A peer response that may carry a failure.
-pub(crate) trait PeerResponse {
-    fn failure(&mut self) -> Option<Failure>;
-}
-
-macro_rules! impl_peer_response {
-    ($($response:ty),*) => {$(
-        impl PeerResponse for $response {
-            fn failure(&mut self) -> Option<Failure> {
-                self.failure.take()
-            }
-        }
-    )*};
-}
-
-impl_peer_response!(HoldShardsResponse, ReleaseShardsResponse, KeepCopiesResponse);
-
-async fn call_peer<T: PeerResponse>(
+async fn call_peer<T>(
     node: NodeId,
     timeout: Duration,
     call: impl Future<Output = Result<Response<T>, Status>>,
 ) -> Result<T, Error> {
-    let mut response = match tokio::time::timeout(timeout, call).await {
-        Ok(Ok(response)) => response.into_inner(),
-        Ok(Err(status)) => return Err(Error::unreachable(node, status.message())),
-        Err(_) => return Err(Error::unreachable(node, "request timed out")),
-    };
-    match response.failure() {
-        Some(failure) => Err(failure.into()),
-        None => Ok(response),
+    match tokio::time::timeout(timeout, call).await {
+        Ok(Ok(response)) => Ok(response.into_inner()),
+        Ok(Err(status)) => Err(Error::unreachable(node, status.message())),
+        Err(_) => Err(Error::unreachable(node, "request timed out")),
     }
+}
+
+/// Returns the failure that a node has responded with, if any.
+fn check(failure: Option<Failure>) -> Result<(), Error> {
+    failure.map_or(Ok(()), |failure| Err(failure.into()))
 }
