@@ -122,9 +122,7 @@ impl Cluster {
 
     /// Sends this node's disk state to its peers. Returns the peers whose disks are responsive.
     async fn report_disk_state(&self, own: DiskState) -> BTreeSet<NodeId> {
-        let nodes = self.known_nodes().into_iter();
-        let others = nodes.filter(|(node, _)| *node != self.0.node && self.0.raft.reachable(*node));
-        let requests = others.map(|(node, address)| {
+        let requests = self.connected_peers().map(|(node, address)| {
             let mut peer = self.member_peer(node, &address);
             async move {
                 let response = peer.exchange_disk_state(self.request(own));

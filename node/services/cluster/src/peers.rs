@@ -76,6 +76,12 @@ impl PeerTracker {
 }
 
 impl Cluster {
+    /// Returns the other nodes whose links are up, with their addresses.
+    pub(super) fn connected_peers(&self) -> impl Iterator<Item = (NodeId, String)> {
+        let nodes = self.known_nodes().into_iter();
+        nodes.filter(|(node, _)| *node != self.0.node && self.0.raft.reachable(*node))
+    }
+
     /// Returns a client for a specific member. Any other node at its address rejects the calls.
     pub(super) fn member_peer(&self, node: NodeId, address: &str) -> PeerClient<PeerChannel> {
         let address = self.0.raft.peer_address(node, address);

@@ -72,12 +72,10 @@ impl Cluster {
     pub(super) async fn poll_remote_replicas(&self) -> Vec<status_response::Shard> {
         let disk = self.disk().0.to_vec().into();
         let request = StatusRequest { from_node: self.0.node.0, disk };
-        let others = self.known_nodes().into_iter().filter(|(node, _)| *node != self.0.node);
-        let requests =
-            others.filter(|(node, _)| self.0.raft.reachable(*node)).map(|(node, address)| {
-                let (mut peer, request) = (self.member_peer(node, &address), request.clone());
-                async move { self.with_timeout(peer.status(self.request(request))).await.ok() }
-            });
+        let requests = self.connected_peers().map(|(node, address)| {
+            let (mut peer, request) = (self.member_peer(node, &address), request.clone());
+            async move { self.with_timeout(peer.status(self.request(request))).await.ok() }
+        });
         let requests: Vec<_> = requests.collect();
         join_all(requests).await.into_iter().flatten().flat_map(usable_replicas).collect()
     }

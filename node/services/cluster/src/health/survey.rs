@@ -104,11 +104,6 @@ impl Cluster {
         }
     }
 
-    fn connected_peers(&self) -> impl Iterator<Item = (NodeId, String)> {
-        let nodes = self.known_nodes().into_iter();
-        nodes.filter(|(node, _)| *node != self.0.node && self.0.raft.reachable(*node))
-    }
-
     /// Requests a node's report, and caches it. Returns the node, and whether it has responded.
     async fn poll_peer(&self, node: NodeId, address: String, timeout: Duration) -> (NodeId, bool) {
         let (disk, sent_at) = (self.disk(), Instant::now());
