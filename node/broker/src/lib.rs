@@ -10,7 +10,6 @@
 //! * [`topology`]: the graph of exchanges and bindings
 //! * [`groups`]: consumer groups
 //! * [`transactions`]: units of work and Kafka transactions
-//! * [`tracking`]: finds messages by their ids
 //! * [`schemas`]: the schema registry
 //! * [`cluster`]: node membership and shard placement
 //! * [`access`]: authentication and authorization
@@ -21,6 +20,7 @@
 //! * [`dev`]: the addresses and readiness of a node of `kontiki dev`
 //! * [`limits`]: warnings before a limit stops producers
 //! * [`headers`]: reserved headers, and the properties that all protocols share
+//! * [`v1`]: the messages of the gRPC API, which some administrative calls take and return
 //! * [`error`], [`options`], [`memory`]: types shared by all services
 
 #![recursion_limit = "256"]
@@ -57,6 +57,7 @@ pub use kontiki_groups as groups;
 pub use kontiki_log::{
     ProducerInfo, browse, fetch, mirror, offsets, produce, records, subscriptions,
 };
+pub use kontiki_proto::v1;
 pub use kontiki_queues as queues;
 pub use kontiki_queues::{exchanges, inspection, requests};
 pub use kontiki_schemas as schemas;
@@ -73,7 +74,6 @@ pub use kontiki_state::catalog::{
 pub use kontiki_state::partition::ProducerEpoch;
 pub use kontiki_topics as topics;
 pub use kontiki_topics::metadata;
-pub use kontiki_tracking as tracking;
 pub use kontiki_transactions as transactions;
 pub use kontiki_transactions::feeds;
 

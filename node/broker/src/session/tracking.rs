@@ -2,8 +2,9 @@
 
 use kontiki_access::{Kind, Right};
 use kontiki_events::store_name;
+use kontiki_proto::v1;
 use kontiki_shards::{Error, boxed};
-use kontiki_tracking::{Processing, Query, Report, Visibility};
+use kontiki_tracking::{Visibility, processing};
 
 use crate::counters::Verb;
 use crate::session::Session;
@@ -15,7 +16,10 @@ impl Session {
     /// # Errors
     /// The query is invalid, or names a topic that does not exist or that the client may not read.
     #[boxed]
-    pub async fn find_message(&self, query: Query) -> Result<Report, Error> {
+    pub async fn find_message(
+        &self,
+        query: v1::FindMessageRequest,
+    ) -> Result<v1::FindMessageResponse, Error> {
         let (caller, verb) = (&self.caller, Verb::FindMessage);
         let call = caller.start(verb, "")?;
         let call = call.ensure(if query.topic.is_empty() && query.stream.is_empty() {
@@ -39,9 +43,12 @@ impl Session {
     /// # Errors
     /// The queue does not exist, or its leader does not respond in time.
     #[boxed]
-    pub async fn describe_processing(&self, queue: &str) -> Result<Processing, Error> {
+    pub async fn describe_processing(
+        &self,
+        queue: &str,
+    ) -> Result<v1::DescribeProcessingResponse, Error> {
         let call = self.caller.start(Verb::DescribeProcessing, queue)?;
         let result = self.services.queues.describe_queue(queue).await;
-        call.finish(result.map(|description| description.totals.into()))
+        call.finish(result.map(|description| processing(&description.totals)))
     }
 }

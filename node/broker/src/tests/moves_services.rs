@@ -22,9 +22,9 @@ use crate::lookups::{Get, List};
 use crate::produce::{self, Acks, Data, PartitionRecords, Record, RecordSet};
 use crate::queues::NewMessage;
 use crate::subscriptions::{SubscribeParams, SubscriptionOutput, SubscriptionStream};
-use crate::tracking::Query;
 use crate::transactions::unit::{Unit, UnitWrite, WriteOutcome};
 use crate::transactions::{Decision, ProducerIdentity};
+use crate::v1::FindMessageRequest;
 
 const LONG: Duration = Duration::from_secs(60);
 
@@ -191,7 +191,7 @@ async fn a_search_finds_a_record_and_its_reader() {
     write(&node, 0).await;
     node.create_subscription("s", "t").await;
     during_moves(&node, "t", async |_| {
-        let query = Query { id: "t/0/0".to_owned(), topic: String::new(), stream: String::new() };
+        let query = FindMessageRequest { id: "t/0/0".to_owned(), ..Default::default() };
         let report = node.session.find_message(query).await.unwrap();
         let readers: Vec<usize> = report.records.iter().map(|it| it.readers.len()).collect();
         assert!(readers == [1] && report.warnings.is_empty(), "{report:?}");

@@ -10,15 +10,15 @@ use kontiki_records::Header;
 use super::node::TestNode;
 use crate::Session;
 use crate::queues::{NewMessage, Send};
-use crate::tracking::{Query, Report};
+use crate::v1::{FindMessageRequest, FindMessageResponse};
 
 const TRACKED: (&str, &str) = ("track_ms", "3600000");
 
-fn query(id: &str, topic: &str, stream: &str) -> Query {
-    Query { id: id.to_owned(), topic: topic.to_owned(), stream: stream.to_owned() }
+fn query(id: &str, topic: &str, stream: &str) -> FindMessageRequest {
+    FindMessageRequest { id: id.to_owned(), topic: topic.to_owned(), stream: stream.to_owned() }
 }
 
-async fn find(session: &Session, id: &str) -> Report {
+async fn find(session: &Session, id: &str) -> FindMessageResponse {
     session.find_message(query(id, "", "")).await.unwrap()
 }
 
@@ -35,11 +35,11 @@ async fn send(node: &TestNode, queue: &str, id: &str) -> String {
 }
 
 /// Returns the queue of each message.
-fn queues(report: &Report) -> Vec<&str> {
+fn queues(report: &FindMessageResponse) -> Vec<&str> {
     report.messages.iter().map(|message| message.queue.as_str()).collect()
 }
 
 #[track_caller]
-fn assert_warning(report: &Report, text: &str) {
+fn assert_warning(report: &FindMessageResponse, text: &str) {
     assert!(report.warnings.iter().any(|warning| warning.contains(text)), "{report:?}");
 }

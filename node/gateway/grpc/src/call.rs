@@ -1,13 +1,13 @@
 //! Runs the handler of a call: applies the deadline, and converts its error to a gRPC status.
 //!
-//! Each gRPC service lists its methods in a `calls!` table. A handler is a function with the name
-//! of its method. It receives the [`Service`], which holds the authenticated client's session.
+//! Each gRPC service lists its methods in a `calls!` table. A handler has the name of its method.
+//! It is a method of the client's [`Session`], or a function that receives the [`Service`].
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use futures_util::future::BoxFuture;
-use kontiki_broker::Error;
+use kontiki_broker::{Error, Session};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::metadata::MetadataMap;
 use tonic::{Extensions, Request, Response, Status};
@@ -60,6 +60,19 @@ where
     ResponseFuture { service, handler: Box::pin(handler(service, request.into_inner())), timer }
 }
 
+/// Like [`timed`], for a `Session` method that takes and returns the call's messages.
+pub(crate) fn direct<'a, R, T, F>(
+    service: &'a Service,
+    method: &'static str,
+    request: Request<R>,
+    handler: impl FnOnce(&'a Session, R) -> F,
+) -> ResponseFuture<'a, T>
+where
+    F: Future<Output = Result<T, Error>> + Send + 'a,
+{
+    timed(service, method, request, move |_, message| handler(&service.session, message))
+}
+
 /// Runs a handler to its end. This is for handlers that need the call's metadata, or that apply the
 /// deadline themselves, for example to return partial results.
 pub(crate) fn manual<'a, R, T, F>(
@@ -77,8 +90,8 @@ where
     ResponseFuture { service, handler, timer: Timer::default() }
 }
 
-/// Implements a generated service trait. A unary method names its wrapper ([`timed`] or
-/// [`manual`]), its handler and its `kontiki.v1` messages. Streaming methods are always `manual`.
+/// Implements a generated service trait. A unary method names its wrapper ([`direct`], [`timed`]
+/// or [`manual`]), its handler and its `kontiki.v1` messages. Streams are always `manual`.
 macro_rules! calls {
     (
         impl $service:ident {

@@ -1,9 +1,6 @@
 //! `kontiki.v1.Tracking`.
 
-use kontiki_broker::Error;
-use kontiki_broker::tracking::{
-    MessageState, Query, Reader, ReaderKind, Step, StepKind, TrackedMessage, TrackedRecord,
-};
+use kontiki_broker::{Error, Session};
 use kontiki_proto::v1;
 use kontiki_proto::v1::tracking_server::Tracking;
 
@@ -12,99 +9,17 @@ use crate::{Service, fields};
 
 calls! {
     impl Tracking {
-        timed self::find_message(FindMessageRequest) -> FindMessageResponse;
+        direct Session::find_message(FindMessageRequest) -> FindMessageResponse;
         timed self::describe_processing(DescribeProcessingRequest) -> DescribeProcessingResponse;
     }
-}
-
-async fn find_message(
-    service: &Service,
-    request: v1::FindMessageRequest,
-) -> Result<v1::FindMessageResponse, Error> {
-    let v1::FindMessageRequest { id, topic, stream, .. } = request;
-    let report = service.session.find_message(Query { id, topic, stream }).await?;
-    Ok(v1::FindMessageResponse {
-        messages: report.messages.into_iter().map(message_to_wire).collect(),
-        records: report.records.into_iter().map(record_to_wire).collect(),
-        warnings: report.warnings,
-    })
 }
 
 async fn describe_processing(
     service: &Service,
     request: v1::DescribeProcessingRequest,
 ) -> Result<v1::DescribeProcessingResponse, Error> {
-    let queue = request.queue;
-    fields::non_empty("queue", &queue)?;
-    let figures = service.session.describe_processing(&queue).await?;
-    Ok(v1::DescribeProcessingResponse {
-        sent: figures.sent,
-        processed: figures.processed,
-        failed: figures.failed,
-        success_rate: figures.success_rate,
-        average_processing_ms: figures.average_processing_ms,
-    })
-}
-
-fn message_to_wire(message: TrackedMessage) -> v1::TrackedMessage {
-    let mut wire = v1::TrackedMessage::default();
-    wire.set_state(match message.state {
-        MessageState::Available => v1::MessageState::Available,
-        MessageState::Scheduled => v1::MessageState::Scheduled,
-        MessageState::Leased => v1::MessageState::Leased,
-        MessageState::Moving => v1::MessageState::Moving,
-        MessageState::Kept => v1::MessageState::Kept,
-        MessageState::Removed => v1::MessageState::Removed,
-    });
-    wire.queue = message.queue;
-    wire.message_id = message.message_id;
-    wire.tracked = message.is_tracked;
-    wire.steps = message.steps.into_iter().map(step_to_wire).collect();
-    wire.steps_omitted = message.steps_omitted;
-    wire
-}
-
-fn step_to_wire(step: Step) -> v1::MessageStep {
-    let mut wire = v1::MessageStep::default();
-    wire.set_kind(match step.kind {
-        StepKind::Stored => v1::StepKind::Stored,
-        StepKind::Delivered => v1::StepKind::Delivered,
-        StepKind::Released => v1::StepKind::Released,
-        StepKind::Failed => v1::StepKind::Failed,
-        StepKind::LeaseExpired => v1::StepKind::LeaseExpired,
-        StepKind::Rejected => v1::StepKind::Rejected,
-        StepKind::Acknowledged => v1::StepKind::Acknowledged,
-        StepKind::DeadLettered => v1::StepKind::DeadLettered,
-        StepKind::Redriven => v1::StepKind::Redriven,
-        StepKind::Dropped => v1::StepKind::Dropped,
-        StepKind::Purged => v1::StepKind::Purged,
-    });
-    wire.time_ms = step.at_ms;
-    wire.consumer = step.consumer;
-    wire.reason = step.reason;
-    wire.error = step.error;
-    wire.other_queue = step.other_queue;
-    wire
-}
-
-fn record_to_wire(record: TrackedRecord) -> v1::TrackedRecord {
-    v1::TrackedRecord {
-        topic: record.topic,
-        partition: record.partition,
-        offset: record.offset,
-        stored: record.is_stored,
-        timestamp_ms: record.timestamp_ms,
-        stream: record.stream,
-        readers: record.readers.into_iter().map(reader_to_wire).collect(),
-    }
-}
-
-fn reader_to_wire(reader: Reader) -> v1::RecordReader {
-    let kind = match reader.kind {
-        ReaderKind::Group => "group",
-        ReaderKind::Subscription => "subscription",
-    };
-    v1::RecordReader { kind: kind.to_owned(), name: reader.name, next_offset: reader.next_offset }
+    fields::non_empty("queue", &request.queue)?;
+    service.session.describe_processing(&request.queue).await
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 //!
 //! This crate only reads. The queue state machine records the histories.
 //!
-//! * `report`: the query and its result; `id`: the forms of ids; `processing`: a queue's figures
+//! * `report`: the messages in a result; `id`: the forms of ids; `processing`: a queue's figures
 //! * `search`: the state of one query, and its requests to shards; `limits`: their bounds
 //! * `messages`: follows a message from queue to queue; `records`: finds records and their readers
 //! * `wire`: requests to a shard's leader; `serve`: handles them
@@ -23,17 +23,15 @@ mod wire;
 use std::sync::Arc;
 
 use kontiki_events::event::STREAM_BYTES_MAX;
+use kontiki_proto::v1::{FindMessageRequest, FindMessageResponse};
 use kontiki_shards::{Backoff, Error, Node, boxed};
-pub use kontiki_state::queue::tracking::{Step, StepKind};
 use tokio::sync::Semaphore;
 
 use self::limits::{ID_BYTES_MAX, SEARCHES_MAX};
-pub use self::processing::Processing;
+pub use self::processing::processing;
 use self::records::Located;
-pub use self::report::{
-    MessageState, Query, Reader, ReaderKind, Report, TrackedMessage, TrackedRecord, Visibility,
-};
 use self::search::Search;
+pub use self::search::Visibility;
 
 const RETRY_AFTER_MS: u32 = 200;
 /// The delays before a search is repeated because a partition is moving.
@@ -59,7 +57,11 @@ impl Tracking {
     /// The query is invalid, its topic does not exist, or this node runs too many searches. An
     /// unavailable shard causes only a warning.
     #[boxed]
-    pub async fn find(&self, query: &Query, visible: &Visibility) -> Result<Report, Error> {
+    pub async fn find(
+        &self,
+        query: &FindMessageRequest,
+        visible: &Visibility,
+    ) -> Result<FindMessageResponse, Error> {
         validate(query)?;
         let busy = |_| Error::throttled("of concurrent searches", SEARCHES_MAX, RETRY_AFTER_MS);
         let _permit = self.searches.try_acquire().map_err(busy)?;
@@ -76,7 +78,10 @@ impl Tracking {
     }
 
     /// Runs one search. Also returns whether a moving partition made it incomplete.
-    async fn search(mut search: Search<'_>, query: &Query) -> Result<(Report, bool), Error> {
+    async fn search(
+        mut search: Search<'_>,
+        query: &FindMessageRequest,
+    ) -> Result<(FindMessageResponse, bool), Error> {
         let texts = id::spellings(&query.id);
         let mut records = Box::pin(records::find(&mut search, query, &texts)).await?;
         let aliases = records.iter().map(Located::id).chain(texts.iter().cloned()).collect();
@@ -91,12 +96,12 @@ impl Tracking {
         }
         let records = Box::pin(records::with_readers(&mut search, records)).await;
         messages::warn_of_untracked_feeds(&mut search, &records);
-        let has_met_move = search.has_met_move;
-        Ok((Report { messages, records, warnings: search.into_warnings() }, has_met_move))
+        let (has_met_move, warnings) = (search.has_met_move, search.into_warnings());
+        Ok((FindMessageResponse { messages, records, warnings }, has_met_move))
     }
 }
 
-fn validate(query: &Query) -> Result<(), Error> {
+fn validate(query: &FindMessageRequest) -> Result<(), Error> {
     if !(1..=ID_BYTES_MAX).contains(&query.id.len()) {
         let expected = format!("1 to {ID_BYTES_MAX} bytes");
         return Err(Error::invalid("the length of the id", query.id.len(), &expected));

@@ -6,17 +6,17 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use kontiki_proto::v1::{self, MessageStep, TrackedMessage, TrackedRecord};
 use kontiki_queues::messages::receipt::Ids;
 use kontiki_state::catalog::{Catalog, Topic};
 use kontiki_state::queue::tracking::{Alias, Step, StepKind, alias_of, native_alias};
 use kontiki_storage::id::{Offset, PartitionId, ShardId};
 
-use crate::id;
 use crate::limits::{MESSAGES_MAX, ROUNDS_MAX, STEP_BYTES_MAX};
-use crate::records::topic_created_ms;
-use crate::report::{MessageState, ReaderKind, TrackedMessage, TrackedRecord, Visibility};
-use crate::search::Search;
-use crate::wire::{FindMessages, FoundMessage, MessageQuery};
+use crate::records::{SUBSCRIPTION, topic_created_ms};
+use crate::search::{Search, Visibility};
+use crate::wire::{FindMessages, FoundMessage, MessageQuery, MessageState};
+use crate::{id, report};
 
 /// The messages found so far, by their native ids.
 #[derive(Default)]
@@ -102,7 +102,7 @@ pub(crate) fn warn_of_untracked_queues(search: &mut Search<'_>) {
 /// Explains that the copies which feeds made of `records` may be missing from the result.
 pub(crate) fn warn_of_untracked_feeds(search: &mut Search<'_>, records: &[TrackedRecord]) {
     let passed = records.iter().flat_map(|record| {
-        let readers = record.readers.iter().filter(|it| it.kind == ReaderKind::Subscription);
+        let readers = record.readers.iter().filter(|it| it.kind == SUBSCRIPTION);
         readers.filter(move |it| it.next_offset > record.offset)
     });
     let visible = search.visible;
@@ -219,11 +219,8 @@ impl Trail {
             }
             // An earlier id is also an alias, in case its own queue is deleted or unreadable.
             next.aliases.extend(message.earlier_ids.iter().map(|it| native_alias(it.as_bytes())));
-            next.natives.extend(message.earlier_ids);
-            let FoundMessage { state, is_tracked, steps, steps_omitted, .. } = message;
-            let (queue, message_id) = (topic.name.clone(), id.clone());
-            let message =
-                TrackedMessage { queue, message_id, state, is_tracked, steps, steps_omitted };
+            next.natives.extend(message.earlier_ids.iter().cloned());
+            let message = report::message(&topic.name, &id, message);
             self.messages.insert(id, message);
         }
         next.natives.retain(|id| !self.messages.contains_key(id));
@@ -255,7 +252,7 @@ impl Trail {
         let (mut old, mut new) = (BTreeSet::new(), BTreeSet::new());
         for (id, message) in &self.messages {
             let Some(first) = message.steps.first() else { continue };
-            if (1..since_ms).contains(&first.at_ms) {
+            if (1..since_ms).contains(&first.time_ms) {
                 old.insert(id.clone());
             } else if self.moves.iter().all(|(_, later)| later != id) {
                 // A new copy can be linked to an old message that was dead-lettered to the topic.
@@ -279,7 +276,7 @@ impl Trail {
     /// Returns the messages by the time of their first steps. A message never precedes its earlier
     /// self, even if their times are equal or unknown, or the shards' clocks differ.
     fn into_sorted(self) -> Vec<TrackedMessage> {
-        let start = |message: &TrackedMessage| message.steps.first().map_or(0, |step| step.at_ms);
+        let start = |message: &TrackedMessage| message.steps.first().map_or(0, |step| step.time_ms);
         let mut ranks: BTreeMap<String, (i64, usize)> =
             self.messages.iter().map(|(id, message)| (id.clone(), (start(message), 0))).collect();
         for _ in 0..self.messages.len() {
@@ -319,23 +316,21 @@ fn by_preference(
     sorted.into_values().collect()
 }
 
-fn is_departure(step: &Step) -> bool {
-    matches!(step.kind, StepKind::DeadLettered | StepKind::Redriven)
-}
-
 fn may_have_moved(message: &FoundMessage) -> bool {
     if message.is_tracked {
+        let is_departure =
+            |step: &Step| matches!(step.kind, StepKind::DeadLettered | StepKind::Redriven);
         return message.steps.iter().any(is_departure);
     }
     matches!(message.state, MessageState::Moving | MessageState::Removed)
 }
 
 /// Converts times to wall-clock time, and removes the names that the client may not see.
-fn prepare_steps(search: &Search<'_>, steps: &mut [Step]) {
+fn prepare_steps(search: &Search<'_>, steps: &mut [MessageStep]) {
     let skew_ms = search.node.raft.clock_skew_ms();
     for step in steps {
-        if step.at_ms > 0 {
-            step.at_ms = step.at_ms.saturating_add(skew_ms);
+        if step.time_ms > 0 {
+            step.time_ms = step.time_ms.saturating_add(skew_ms);
         }
         if !search.visible.queues.allows(&step.other_queue) {
             step.other_queue.clear();
@@ -350,7 +345,7 @@ fn warn_of_gaps(search: &mut Search<'_>, message: &TrackedMessage, is_followed: 
         node.catalog.read(|catalog| catalog.topic_named(name).is_some_and(is_untracked_queue))
     };
     let (queue, id) = (&message.queue, &message.message_id);
-    if !message.is_tracked {
+    if !message.tracked {
         search.warn(if is_untracked(queue) {
             format!("queue {queue:?} is not tracked: set its track_ms to record later messages")
         } else {
@@ -360,7 +355,10 @@ fn warn_of_gaps(search: &mut Search<'_>, message: &TrackedMessage, is_followed: 
             )
         });
     }
-    let has_left = message.state == MessageState::Removed && !is_followed;
+    let has_left = message.state() == v1::MessageState::Removed && !is_followed;
+    let is_departure = |step: &MessageStep| {
+        matches!(step.kind(), v1::StepKind::DeadLettered | v1::StepKind::Redriven)
+    };
     let Some(last) = message.steps.last().filter(|step| has_left && is_departure(step)) else {
         return;
     };

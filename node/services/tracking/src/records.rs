@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use kontiki_events::{DEFAULT_STORE, store_name};
+use kontiki_proto::v1::{FindMessageRequest, RecordReader, TrackedRecord};
 use kontiki_queues::messages::receipt::Ids;
 use kontiki_shards::{Code, Error, Kind};
 use kontiki_state::catalog::{Catalog, PartitionPlacement, Topic};
@@ -11,12 +12,15 @@ use kontiki_storage::id::{PartitionId, ShardId, SubscriptionId};
 
 use crate::id;
 use crate::limits::{READERS_MAX, RECORDS_MAX, SCAN_BYTES, SCAN_RECORDS};
-use crate::report::{Query, Reader, ReaderKind, TrackedRecord, Visibility};
-use crate::search::Search;
+use crate::search::{Search, Visibility};
 use crate::wire::{
     FindReaders, FindRecords, FoundReader, FoundRecord, Matches, ReadPartition, ReaderId,
     RecordQuery, Scan,
 };
+
+/// The values of `RecordReader::kind`.
+const GROUP: &str = "group";
+pub(crate) const SUBSCRIPTION: &str = "subscription";
 
 /// A record whose readers are not known yet.
 pub(crate) struct Located {
@@ -35,7 +39,7 @@ impl Located {
 /// Returns the records that the query's id names, and those of its topic that have one of `texts`.
 pub(crate) async fn find(
     search: &mut Search<'_>,
-    query: &Query,
+    query: &FindMessageRequest,
     texts: &[String],
 ) -> Result<Vec<Located>, Error> {
     let catalog = &search.node.catalog;
@@ -78,7 +82,10 @@ fn is_readable(topic: &Topic, visible: &Visibility) -> bool {
 }
 
 /// Returns the partitions of the topic or store that a query names, if any.
-fn searched_partitions(catalog: &Catalog, query: &Query) -> Result<Vec<PartitionPlacement>, Error> {
+fn searched_partitions(
+    catalog: &Catalog,
+    query: &FindMessageRequest,
+) -> Result<Vec<PartitionPlacement>, Error> {
     if query.topic.is_empty() && query.stream.is_empty() {
         return Ok(Vec::new());
     }
@@ -168,7 +175,7 @@ fn locate(search: &mut Search<'_>, mut found: Vec<FoundRecord>) -> Vec<Located> 
             topic: name,
             partition: number,
             offset,
-            is_stored,
+            stored: is_stored,
             timestamp_ms,
             stream,
             readers: Vec::new(),
@@ -201,11 +208,11 @@ pub(crate) async fn with_readers(
     let query = |shard| (shard, FindReaders(partitions.clone()));
     let queries = shards.into_iter().map(query).collect();
     let Matches::<FoundReader> { items, mut is_truncated } = search.request(queries).await;
-    let mut readers: BTreeMap<u64, BTreeSet<Reader>> = BTreeMap::new();
+    let mut readers: BTreeMap<u64, BTreeSet<(&str, String, u64)>> = BTreeMap::new();
     for FoundReader { partition, reader, next_offset } in items {
         let named = node.catalog.read(|catalog| name_of(catalog, visible, reader));
         if let Some((kind, name)) = named {
-            readers.entry(partition).or_default().insert(Reader { kind, name, next_offset });
+            readers.entry(partition).or_default().insert((kind, name, next_offset));
         }
     }
     is_truncated |= readers.values().any(|all| all.len() > READERS_MAX);
@@ -215,9 +222,12 @@ pub(crate) async fn with_readers(
              describe a group or subscription to see its position"
         ));
     }
-    let complete = |Located { partition, record }| {
+    let complete = |Located { partition, mut record }| {
         let readers = readers.get(&partition.id).into_iter().flatten();
-        TrackedRecord { readers: readers.take(READERS_MAX).cloned().collect(), ..record }
+        for (kind, name, next_offset) in readers.take(READERS_MAX).cloned() {
+            record.readers.push(RecordReader { kind: kind.to_owned(), name, next_offset });
+        }
+        record
     };
     located.into_iter().map(complete).collect()
 }
@@ -227,12 +237,12 @@ fn name_of(
     catalog: &Catalog,
     visible: &Visibility,
     reader: ReaderId,
-) -> Option<(ReaderKind, String)> {
+) -> Option<(&'static str, String)> {
     match reader {
-        ReaderId::Group(name) => visible.groups.allows(&name).then_some((ReaderKind::Group, name)),
+        ReaderId::Group(name) => visible.groups.allows(&name).then_some((GROUP, name)),
         ReaderId::Subscription(id) => {
             let name = &catalog.subscription(SubscriptionId(id))?.name;
-            visible.subscriptions.allows(name).then(|| (ReaderKind::Subscription, name.clone()))
+            visible.subscriptions.allows(name).then(|| (SUBSCRIPTION, name.clone()))
         }
     }
 }

@@ -4,13 +4,27 @@ use std::collections::BTreeSet;
 
 use futures_util::{StreamExt as _, stream};
 use kontiki_shards::wire::{PeerRequest, Request, Response};
-use kontiki_shards::{Error, Node, Routing};
+use kontiki_shards::{Error, NameFilter, Node, Routing};
 use kontiki_storage::id::ShardId;
 use tokio::time::Instant;
 
 use crate::limits::{REQUESTS_MAX, SEARCH_TIMEOUT, SHARD_TIMEOUT};
-use crate::report::Visibility;
 use crate::wire::Matches;
+
+/// The objects that a client may know of. The default includes all.
+#[derive(Debug, Clone, Default)]
+pub struct Visibility {
+    /// The queues whose messages it may read.
+    pub readable_queues: NameFilter,
+    /// The topics whose records it may read.
+    pub readable_topics: NameFilter,
+    /// The queues that it may describe.
+    pub queues: NameFilter,
+    /// The groups that it may describe.
+    pub groups: NameFilter,
+    /// The subscriptions that it may describe.
+    pub subscriptions: NameFilter,
+}
 
 pub(crate) struct Search<'a> {
     pub(crate) node: &'a Node,

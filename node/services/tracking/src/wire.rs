@@ -6,8 +6,6 @@ use kontiki_shards::wire::{Request, Response, decode, encode};
 use kontiki_state::queue::tracking::{Alias, Step};
 use minicbor::{Decode, Encode};
 
-use crate::report::MessageState;
-
 peer_requests! {
     into Request, from Response::Tracking(bytes) => bytes;
 
@@ -75,6 +73,30 @@ pub(crate) struct FoundMessage {
     /// of its original.
     #[n(6)]
     pub(crate) earlier_ids: Vec<String>,
+}
+
+/// The state of a message in one queue.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+#[cbor(index_only)]
+pub(crate) enum MessageState {
+    /// Deliverable now.
+    #[n(0)]
+    Available,
+    /// Deliverable after a delay or backoff.
+    #[n(1)]
+    Scheduled,
+    /// Delivered and not settled.
+    #[n(2)]
+    Leased,
+    /// Being moved to another queue.
+    #[n(3)]
+    Moving,
+    /// No longer in the queue.
+    #[n(4)]
+    Removed,
+    /// A dead letter without a target.
+    #[n(5)]
+    Kept,
 }
 
 impl FoundMessage {

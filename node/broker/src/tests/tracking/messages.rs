@@ -11,10 +11,10 @@ use crate::tests::backups::back_up;
 use crate::tests::cluster::three_nodes;
 use crate::tests::node::{BEGIN_MS, TestNode, node, node_at};
 use crate::tests::routes::ann;
-use crate::tracking::StepKind::{
+use crate::v1::StepKind::{
     Acknowledged, DeadLettered, Delivered, Dropped, Failed, Redriven, Rejected, Stored,
 };
-use crate::tracking::{MessageState, StepKind, TrackedMessage};
+use crate::v1::{MessageState, StepKind, TrackedMessage};
 
 const FAIL: Action = Action::Release { delay_ms: Some(0), failed: true };
 
@@ -45,7 +45,7 @@ async fn dead_letter(node: &TestNode) -> String {
 }
 
 fn kinds(message: &TrackedMessage) -> Vec<StepKind> {
-    message.steps.iter().map(|step| step.kind).collect()
+    message.steps.iter().map(|step| step.kind()).collect()
 }
 
 #[tokio::test(start_paused = true)]
@@ -67,7 +67,7 @@ async fn each_id_of_a_redriven_message_finds_its_whole_history() {
         assert_eq!(steps[1], [Stored, Redriven]);
         assert_eq!(steps[2], [Stored, Delivered, Acknowledged]);
         for (message, id) in report.messages.iter().zip([&first, &second, &third]) {
-            assert_eq!((&message.message_id, message.state), (id, MessageState::Removed));
+            assert_eq!((&message.message_id, message.state()), (id, MessageState::Removed));
             assert_eq!(find(&node.session, id).await, report, "{id}");
         }
         if !chosen.is_empty() {
@@ -88,7 +88,7 @@ async fn without_tracking_a_native_id_shows_the_state_and_failures() {
     let leased = node.receive_one("jobs").await;
     let report = find(&node.session, &id).await;
     let message = &report.messages[0];
-    assert_eq!((message.state, message.is_tracked), (MessageState::Leased, false));
+    assert_eq!((message.state(), message.tracked), (MessageState::Leased, false));
     assert_eq!(kinds(message), [Stored, Delivered, Failed]);
     assert_eq!([&message.steps[2].reason, &message.steps[2].error], ["timeout", "no reply"]);
     assert_warning(&report, "queue \"jobs\" is not tracked: set its track_ms");
@@ -149,7 +149,7 @@ async fn the_id_of_a_deduplicated_send_leads_to_the_original() {
     }
     node.send("jobs", (2..80).map(attempt).collect()).await;
     let report = find(&node.session, "once").await;
-    assert_eq!((report.messages.len(), report.messages[0].state), (64, MessageState::Available));
+    assert_eq!((report.messages.len(), report.messages[0].state()), (64, MessageState::Available));
 
     let original = process(&node, "jobs", Action::Reject).await;
     node.until("dead", |queue| queue.available == 1).await;

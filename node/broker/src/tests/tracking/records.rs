@@ -11,7 +11,7 @@ use crate::records::DeleteTarget;
 use crate::tests::events_append::events;
 use crate::tests::node::{TestNode, node, record};
 use crate::tests::routes::ann;
-use crate::tracking::{MessageState, ReaderKind, Report};
+use crate::v1::{FindMessageResponse, MessageState};
 use crate::{Code, Routing, testing};
 
 const UUID: &str = "6f1c2a9e-0000-4000-8000-00000000000a";
@@ -34,11 +34,11 @@ async fn commit(node: &TestNode, group: &str, offset: u64) {
 }
 
 /// Returns the offset of each record, and whether it is stored.
-fn offsets(report: &Report) -> Vec<(u64, bool)> {
-    report.records.iter().map(|record| (record.offset, record.is_stored)).collect()
+fn offsets(report: &FindMessageResponse) -> Vec<(u64, bool)> {
+    report.records.iter().map(|record| (record.offset, record.stored)).collect()
 }
 
-fn readers(report: &Report) -> Vec<(&str, u64)> {
+fn readers(report: &FindMessageResponse) -> Vec<(&str, u64)> {
     report.records[0].readers.iter().map(|it| (it.name.as_str(), it.next_offset)).collect()
 }
 
@@ -53,13 +53,16 @@ async fn a_record_is_found_by_its_address_or_header() {
     assert_eq!(find(&node.session, "t-1@1").await, report);
     assert_eq!(node.session.find_message(query("b", "t", "")).await, Ok(report));
     for id in ["b", "t/1/3", "t/0/0", "t/2/0", "t@1", "u/0/0"] {
-        assert_eq!(find(&node.session, id).await, Report::default(), "{id}");
+        assert_eq!(find(&node.session, id).await, FindMessageResponse::default(), "{id}");
     }
 
     let target = DeleteTarget { topic: "t".to_owned(), partition: 1, before: Some(2) };
     node.session.delete_records(vec![target]).await.unwrap().remove(0).unwrap();
     assert_eq!(offsets(&find(&node.session, "t/1/1").await), [(1, false)]);
-    assert_eq!(node.session.find_message(query("b", "t", "")).await, Ok(Report::default()));
+    assert_eq!(
+        node.session.find_message(query("b", "t", "")).await,
+        Ok(FindMessageResponse::default())
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -84,7 +87,7 @@ async fn a_record_is_followed_through_a_feed() {
     let is_passed = async || readers(&find(&node.session, "t-1@1").await) == [("f", 3)];
     testing::eventually("the feed passes the record", is_passed).await;
     let report = find(&node.session, "t-1@1").await;
-    assert_eq!(report.records[0].readers[0].kind, ReaderKind::Subscription);
+    assert_eq!(report.records[0].readers[0].kind, "subscription");
     assert_eq!(queues(&report), ["q"]);
     assert!(report.warnings.is_empty(), "{report:?}");
 }
@@ -126,7 +129,7 @@ async fn the_copies_from_a_deleted_topic_of_the_same_name_are_left_out() {
     let report = find(&node.session, "t/1/0").await;
     assert!(!report.messages.is_empty());
     assert!(
-        report.messages.iter().all(|it| it.state == MessageState::Available && it.queue == "q")
+        report.messages.iter().all(|it| it.state() == MessageState::Available && it.queue == "q")
     );
     // The old message with the same header is found by that id.
     let by_header = node.session.find_message(query("b", "t", "")).await.unwrap();
@@ -136,7 +139,7 @@ async fn the_copies_from_a_deleted_topic_of_the_same_name_are_left_out() {
 #[tokio::test(start_paused = true)]
 async fn an_event_is_found_by_its_position_or_id() {
     let node = start().await;
-    assert_eq!(find(&node.session, UUID).await, Report::default());
+    assert_eq!(find(&node.session, UUID).await, FindMessageResponse::default());
     assert!(node.broker.node().catalog.locate("_events", 0).is_err());
 
     let append = events(&["cart/one", &format!("cart/{UUID}")]);
@@ -163,7 +166,7 @@ async fn records_need_read_and_their_readers_describe() {
     node.session.append_events("", vec![events(&[&format!("cart/{UUID}")])]).await.unwrap();
     let session = ann(&node, &["allow describe topic t", "allow describe group known"]).await;
     for id in ["t/1/1", "_events@1", UUID] {
-        assert_eq!(find(&session, id).await, Report::default(), "{id}");
+        assert_eq!(find(&session, id).await, FindMessageResponse::default(), "{id}");
     }
     for (topic, stream) in [("t", ""), ("missing", ""), ("", "cart")] {
         let refused = session.find_message(query("b", topic, stream)).await;

@@ -1,7 +1,7 @@
 //! The property `message-id` finds a message in a tracked queue.
 
 use amq_protocol::protocol::BasicProperties;
-use kontiki_broker::tracking::{MessageState, Query};
+use kontiki_broker::v1::{FindMessageRequest, MessageState};
 
 use super::client::recv;
 use super::node::TestNode;
@@ -20,8 +20,8 @@ async fn a_message_is_found_by_its_message_id() {
             .await;
         recv!(client, Basic, basic::Ack);
     }
-    let query = Query { id: "order-7".to_owned(), ..Query::default() };
+    let query = FindMessageRequest { id: "order-7".to_owned(), ..FindMessageRequest::default() };
     let messages = session.find_message(query).await.unwrap().messages;
-    let found: Vec<_> = messages.iter().map(|it| (&*it.queue, it.state, it.is_tracked)).collect();
+    let found: Vec<_> = messages.iter().map(|it| (&*it.queue, it.state(), it.tracked)).collect();
     assert_eq!(found, [("jobs", MessageState::Available, true)]);
 }

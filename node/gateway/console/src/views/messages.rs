@@ -1,8 +1,8 @@
 //! The search for a message, record or event by its id.
 
 use kontiki_broker::Error;
-use kontiki_broker::tracking::{
-    MessageState, Query, Reader, ReaderKind, Step, StepKind, TrackedMessage, TrackedRecord,
+use kontiki_broker::v1::{
+    FindMessageRequest, MessageStep, RecordReader, TrackedMessage, TrackedRecord,
 };
 use serde::{Deserialize, Serialize};
 
@@ -29,7 +29,7 @@ struct ReportView<'a> {
 struct MessageRow<'a> {
     queue: &'a str,
     id: &'a str,
-    state: &'static str,
+    state: String,
     is_tracked: bool,
     steps: Vec<StepRow<'a>>,
     steps_omitted: u32,
@@ -39,7 +39,7 @@ struct MessageRow<'a> {
 #[derive(Serialize)]
 struct StepRow<'a> {
     time_ms: Option<i64>,
-    kind: &'static str,
+    kind: String,
     consumer: &'a str,
     reason: &'a str,
     error: &'a str,
@@ -60,7 +60,7 @@ struct RecordRow<'a> {
 
 #[derive(Serialize)]
 struct ReaderRow<'a> {
-    kind: &'static str,
+    kind: &'a str,
     name: &'a str,
     next_offset: String,
     has_passed: bool,
@@ -68,7 +68,7 @@ struct ReaderRow<'a> {
 
 async fn find(request: &ViewRequest<'_>) -> Result<String, Error> {
     let Params { id, topic, stream } = request.params()?;
-    let report = request.session.find_message(Query { id, topic, stream }).await?;
+    let report = request.session.find_message(FindMessageRequest { id, topic, stream }).await?;
     json(&ReportView {
         messages: report.messages.iter().map(message_row).collect(),
         records: report.records.iter().map(record_row).collect(),
@@ -76,40 +76,26 @@ async fn find(request: &ViewRequest<'_>) -> Result<String, Error> {
     })
 }
 
+/// Returns an enum value's name without its prefix, in lower case: `lease_expired`.
+fn short_name(name: &str, prefix: &str) -> String {
+    name.trim_start_matches(prefix).to_ascii_lowercase()
+}
+
 fn message_row(message: &TrackedMessage) -> MessageRow<'_> {
     MessageRow {
         queue: &message.queue,
         id: &message.message_id,
-        state: match message.state {
-            MessageState::Available => "available",
-            MessageState::Scheduled => "scheduled",
-            MessageState::Leased => "leased",
-            MessageState::Moving => "moving",
-            MessageState::Kept => "kept",
-            MessageState::Removed => "removed",
-        },
-        is_tracked: message.is_tracked,
+        state: short_name(message.state().as_str_name(), "MESSAGE_STATE_"),
+        is_tracked: message.tracked,
         steps: message.steps.iter().map(step_row).collect(),
         steps_omitted: message.steps_omitted,
     }
 }
 
-fn step_row(step: &Step) -> StepRow<'_> {
+fn step_row(step: &MessageStep) -> StepRow<'_> {
     StepRow {
-        time_ms: (step.at_ms > 0).then_some(step.at_ms),
-        kind: match step.kind {
-            StepKind::Stored => "stored",
-            StepKind::Delivered => "delivered",
-            StepKind::Released => "released",
-            StepKind::Failed => "failed",
-            StepKind::LeaseExpired => "lease_expired",
-            StepKind::Rejected => "rejected",
-            StepKind::Acknowledged => "acknowledged",
-            StepKind::DeadLettered => "dead_lettered",
-            StepKind::Redriven => "redriven",
-            StepKind::Dropped => "dropped",
-            StepKind::Purged => "purged",
-        },
+        time_ms: (step.time_ms > 0).then_some(step.time_ms),
+        kind: short_name(step.kind().as_str_name(), "STEP_KIND_"),
         consumer: &step.consumer,
         reason: &step.reason,
         error: &step.error,
@@ -122,19 +108,16 @@ fn record_row(record: &TrackedRecord) -> RecordRow<'_> {
         topic: &record.topic,
         partition: record.partition,
         offset: record.offset.to_string(),
-        is_stored: record.is_stored,
-        timestamp_ms: record.is_stored.then_some(record.timestamp_ms),
+        is_stored: record.stored,
+        timestamp_ms: record.stored.then_some(record.timestamp_ms),
         stream: (!record.stream.is_empty()).then_some(record.stream.as_str()),
         readers: record.readers.iter().map(|reader| reader_row(reader, record.offset)).collect(),
     }
 }
 
-fn reader_row(reader: &Reader, offset: u64) -> ReaderRow<'_> {
+fn reader_row(reader: &RecordReader, offset: u64) -> ReaderRow<'_> {
     ReaderRow {
-        kind: match reader.kind {
-            ReaderKind::Group => "group",
-            ReaderKind::Subscription => "subscription",
-        },
+        kind: &reader.kind,
         name: &reader.name,
         next_offset: reader.next_offset.to_string(),
         has_passed: reader.next_offset > offset,

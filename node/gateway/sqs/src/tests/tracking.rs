@@ -1,6 +1,6 @@
 //! The ids that SQS and SNS return to a sender find its message in a tracked queue.
 
-use kontiki_broker::tracking::{Query, StepKind};
+use kontiki_broker::v1::{FindMessageRequest, StepKind};
 use serde_json::json;
 
 use super::node::TestNode;
@@ -15,9 +15,9 @@ async fn start() -> TestNode {
 
 /// Returns the steps of each message with this id.
 async fn steps(node: &TestNode, id: &str) -> Vec<Vec<StepKind>> {
-    let query = Query { id: id.to_owned(), ..Query::default() };
+    let query = FindMessageRequest { id: id.to_owned(), ..FindMessageRequest::default() };
     let messages = node.session().find_message(query).await.unwrap().messages;
-    messages.iter().map(|it| it.steps.iter().map(|step| step.kind).collect()).collect()
+    messages.iter().map(|it| it.steps.iter().map(|step| step.kind()).collect()).collect()
 }
 
 #[tokio::test]

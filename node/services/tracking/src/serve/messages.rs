@@ -15,8 +15,7 @@ use kontiki_storage::key::Space;
 
 use super::snapshot::Snapshot;
 use crate::limits::{MESSAGES_MAX, PROBES_MAX, STEP_BYTES_MAX};
-use crate::report::MessageState;
-use crate::wire::{FoundMessage, Matches, MessageQuery};
+use crate::wire::{FoundMessage, Matches, MessageQuery, MessageState};
 
 /// The header with a dead letter's id in the first queue that dead-lettered it.
 const ORIGINAL_ID: &[u8] = b"kontiki.dlq.original-id";
