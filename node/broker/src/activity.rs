@@ -28,7 +28,7 @@ mod shares;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, OnceLock, PoisonError};
 
-use kontiki_queues::{BreakerState, Outcomes, QueueSettings};
+use kontiki_queues::{BreakerState, Counts, Outcomes, QueueSettings};
 use kontiki_shards::NameFilter;
 use kontiki_shards::discards::Reason;
 use kontiki_state::catalog::{Catalog, Cluster, Topic};
@@ -96,34 +96,23 @@ impl QueueActivity {
     /// those that cannot reach their destination.
     #[must_use]
     pub fn dead_letters(&self) -> Option<u64> {
-        let QueueStats { available, leased, scheduled, moving, stuck, .. } = self.stats?;
+        let QueueStats { counts, stuck, .. } = self.stats?;
+        let Counts { available, leased, scheduled, moving, .. } = counts;
         Some(if self.is_dead_letter { available + leased + scheduled + moving } else { stuck })
     }
 }
 
-/// Message and consumer counts of a queue.
+/// The state of a queue, as its leader reported it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct QueueStats {
-    /// Messages that can be received now.
-    pub available: u64,
-    /// Messages leased to consumers.
-    pub leased: u64,
-    /// Messages scheduled for later delivery.
-    pub scheduled: u64,
-    /// Messages being transferred to another queue.
-    pub moving: u64,
-    /// The part of `moving` that is parked, or has made no progress since the previous sample.
+    /// The numbers of messages and consumers.
+    pub counts: Counts,
+    /// The moving messages that are parked, or have made no progress since the previous sample.
     pub stuck: u64,
-    /// Expired messages that a grace period keeps. They are in no other count.
-    pub held: u64,
-    /// Dead letters that have no target. They are in no other count.
-    pub kept: u64,
     /// Bytes of the stored batches.
     pub bytes: u64,
     /// When the oldest message was stored, in milliseconds since 1970.
     pub oldest_ms: Option<i64>,
-    /// Number of active consumers.
-    pub consumers: u32,
     /// State of the circuit breaker, which can pause delivery.
     pub breaker: BreakerState,
 }
@@ -210,7 +199,7 @@ impl VisibleActivity {
     pub fn is_complete(&self) -> bool {
         // Like a rate, the progress of transfers is unknown until the second sample.
         let is_known = |queue: &QueueActivity| {
-            queue.stats.is_some_and(|stats| stats.moving == 0 || queue.flow.is_some())
+            queue.stats.is_some_and(|stats| stats.counts.moving == 0 || queue.flow.is_some())
         };
         self.unresponsive().is_empty()
             && self.has_all_groups()

@@ -51,7 +51,7 @@ pub(super) fn classify(
     let edges = edges(node, settings, &indexes);
     let vertex =
         |(queue, (_, settings)): (&QueueActivity, &(TopicId, Arc<QueueSettings>))| Vertex {
-            has_consumers: queue.stats.is_some_and(|stats| stats.consumers > 0),
+            has_consumers: queue.stats.is_some_and(|stats| stats.counts.consumers > 0),
             has_acknowledged: queue.outcomes.acknowledged > 0,
             has_ttl: settings.time_to_live_ms >= 0,
             ..Vertex::default()

@@ -9,6 +9,7 @@ use kontiki_proto::node::activity_part::{
     Discard, Group, GroupTopic, Partition, Progress, Queue, Subscription, Traffic,
 };
 use kontiki_queues::Outcomes;
+use kontiki_queues::counts::{from_peer, to_report};
 use kontiki_raft::Shard;
 use kontiki_shards::discards::Reason;
 use kontiki_shards::wire::QueueCounts;
@@ -228,19 +229,11 @@ fn read_page(
 fn queue_report(counts: &QueueCounts, outcomes: Outcomes) -> Queue {
     let [stored, delivered, _, _, _, moved, ..] = counts.totals;
     Queue {
-        available: counts.available,
-        leased: counts.leased,
-        scheduled: counts.scheduled,
-        moving: counts.moving,
-        held: counts.held.unwrap_or(0),
-        kept: counts.kept.unwrap_or(0),
         oldest_ms: counts.oldest_ms,
         stored,
         delivered,
-        consumers: counts.consumers.count,
         breaker: counts.consumers.breaker.into(),
         moved: Some(moved),
-        parked: 0,
         progress: Some(Progress {
             acknowledged: outcomes.acknowledged,
             processing_ms: outcomes.processing_ms,
@@ -254,5 +247,6 @@ fn queue_report(counts: &QueueCounts, outcomes: Outcomes) -> Queue {
             retried_id: outcomes.retried_id,
             growth: outcomes.growth,
         }),
+        ..to_report(from_peer(counts))
     }
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use kontiki_proto::node::activity_part::{Discard, Group, Partition, Queue, Reader};
 use kontiki_proto::node::{ActivityPart, ActivityRequest};
+use kontiki_queues::counts::from_report;
 use kontiki_queues::{BreakerState, Outcomes};
 use kontiki_shards::NameFilter;
 use kontiki_shards::discards::Reason;
@@ -218,16 +219,10 @@ impl Sample {
         let (queue, bytes) = self.queue(queue)?;
         let is_stalled = earlier.is_some_and(|(it, _)| it.moving > 0 && it.moved == queue.moved);
         Some(QueueStats {
-            available: queue.available,
-            leased: queue.leased,
-            scheduled: queue.scheduled,
-            moving: queue.moving,
-            held: queue.held,
-            kept: queue.kept,
+            counts: from_report(queue),
             stuck: if is_stalled { queue.moving } else { queue.parked },
             bytes: *bytes,
             oldest_ms: (queue.oldest_ms > 0).then_some(queue.oldest_ms),
-            consumers: queue.consumers,
             breaker: BreakerState::from_number(u8::try_from(queue.breaker).unwrap_or(0)),
         })
     }

@@ -36,7 +36,8 @@ pub(super) fn add_lag(
         let queue = activity.queues.binary_search_by(|it| it.queue.cmp(name));
         let (Some(SharePartition { group, at, .. }), Ok(queue)) = (share, queue) else { continue };
         let queue = &activity.queues[queue];
-        let length = queue.stats.map(|it| it.available + it.leased + it.scheduled);
+        let length =
+            queue.stats.map(|it| it.counts.available + it.counts.leased + it.counts.scheduled);
         let none = (Duration::ZERO, at.partition);
         let new = Backlog { lag: Some(0), stalled: none, unfetched: none };
         let backlog = backlogs.entry((group, feed.pattern.clone(), at.topic.0)).or_insert(new);

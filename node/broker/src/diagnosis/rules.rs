@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use kontiki_queues::BreakerState;
+use kontiki_queues::{BreakerState, Counts};
 use kontiki_shards::discards::Reason;
 use kontiki_state::catalog::SharePartition;
 use kontiki_transactions::State;
@@ -43,7 +43,7 @@ impl VisibleActivity {
     /// Returns the symptoms of one of these queues.
     pub fn queue_symptoms(&self, queue: &QueueActivity) -> impl Iterator<Item = Symptom> + use<> {
         let dead = queue.dead_letters().filter(|count| queue.is_dead_letter && *count > 0);
-        let (dropped, kept) = (queue.outcomes.dropped, queue.stats.map_or(0, |it| it.kept));
+        let (dropped, kept) = (queue.outcomes.dropped, queue.stats.map_or(0, |it| it.counts.kept));
         let all = [
             queue.stats.and_then(|stats| delivery(queue, &stats)),
             (dropped > 0).then(|| symptom(Kind::Dropping, dropped, Evidence::Dropped)),
@@ -76,7 +76,7 @@ impl VisibleActivity {
 
     /// Explains why dead letters cannot reach their target, without revealing a hidden one.
     fn transfer(&self, queue: &QueueActivity) -> Option<Symptom> {
-        let QueueStats { moving, stuck, .. } = queue.stats?;
+        let (moving, stuck) = queue.stats.map(|it| (it.counts.moving, it.stuck))?;
         if let Some(name) = queue.settings.dead_letter.as_ref().filter(|it| self.queues.allows(it))
         {
             let Ok(at) = self.all.queues.binary_search_by(|it| it.queue.cmp(name)) else {
@@ -84,7 +84,8 @@ impl VisibleActivity {
                 return Some(symptom(kind, moving, Evidence::TargetMissing(name.clone())));
             };
             let target = &self.all.queues[at];
-            let length = target.stats.map(|it| it.available + it.leased + it.scheduled);
+            let counts = target.stats.map(|it| it.counts);
+            let length = counts.map(|it| it.available + it.leased + it.scheduled);
             let limit = u64::try_from(target.settings.length_max);
             if stuck > 0 && limit.is_ok_and(|limit| length >= Some(limit)) {
                 return Some(symptom(Kind::Stuck, stuck, Evidence::TargetFull(name.clone())));
@@ -105,7 +106,8 @@ pub fn transaction_symptom(transaction: &TransactionInfo, now_ms: i64) -> Option
 
 /// Returns the most specific reason why a queue's messages are not processed.
 fn delivery(queue: &QueueActivity, stats: &QueueStats) -> Option<Symptom> {
-    let (outcomes, &QueueStats { available, leased, .. }) = (&queue.outcomes, stats);
+    let outcomes = &queue.outcomes;
+    let Counts { available, leased, scheduled, consumers, .. } = stats.counts;
     let breaker = |evidence| Some(symptom(Kind::Breaker, available, evidence));
     match stats.breaker {
         BreakerState::Open => return breaker(Evidence::BreakerOpen),
@@ -113,17 +115,17 @@ fn delivery(queue: &QueueActivity, stats: &QueueStats) -> Option<Symptom> {
         BreakerState::Off | BreakerState::Closed => {}
     }
     // Operators receive and release the messages of these queues to look at them.
-    if queue.is_retry || queue.is_dead_letter && stats.consumers == 0 {
+    if queue.is_retry || queue.is_dead_letter && consumers == 0 {
         return None;
     }
     // The finding is that of the share group.
     if queue.queue.starts_with(SharePartition::PREFIX) {
         return None;
     }
-    if let Some(found) = failure(queue, available + leased + stats.scheduled) {
+    if let Some(found) = failure(queue, available + leased + scheduled) {
         return Some(found);
     }
-    if stats.consumers == 0 && leased == 0 {
+    if consumers == 0 && leased == 0 {
         // A client that polls without waiting receives messages, but may not count as a consumer.
         let is_polled = queue.flow.is_some_and(|flow| flow.records_out > 0.0);
         let is_absent = !is_polled && outcomes.unattended_ms.is_none_or(|ms| ms >= ABSENT_MS);

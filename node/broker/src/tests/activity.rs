@@ -48,7 +48,7 @@ async fn every_node_reports_the_queues_of_the_whole_cluster() {
         let activity = node.wait_activity("all queues are reported", all_known).await;
         for queue in activity.queues() {
             let stats = queue.stats.expect("checked by `all_known`");
-            assert_eq!((stats.available, stats.leased), (1, 0), "{queue:?}");
+            assert_eq!((stats.counts.available, stats.counts.leased), (1, 0), "{queue:?}");
             assert!(stats.bytes > 1_000 && stats.oldest_ms.is_some(), "{queue:?}");
             assert_eq!(queue.is_dead_letter, queue.queue == "jobs.0");
         }

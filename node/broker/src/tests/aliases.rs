@@ -42,13 +42,13 @@ async fn a_message_keeps_its_aliases_through_dead_lettering_and_a_redrive() {
     let sns = alias_of(b"07070707-0707-0707-0707-070707070707");
     let given = [alias_of(b"mine"), alias_of(b"once"), sqs, sns];
     node.reject("jobs", first.receipt, "broken").await;
-    node.until("dead", |dead| dead.available == 1).await;
+    node.until("dead", |dead| dead.counts.available == 1).await;
     for alias in given.into_iter().chain([native_alias(first.message_id.as_bytes())]) {
         let found = find(&node, "dead", alias);
         assert_eq!((found.len(), found[0].1[0].other_queue.as_str()), (1, "jobs"));
     }
     node.run_redrive(Redrive { queue: "dead".to_owned(), ..Redrive::default() }).await;
-    node.until("jobs", |jobs| jobs.available == 2).await;
+    node.until("jobs", |jobs| jobs.counts.available == 2).await;
     for alias in given {
         let found = find(&node, "jobs", alias);
         assert_eq!(found.iter().map(|(offset, _)| offset.0).collect::<Vec<_>>(), [2, 0]);
@@ -66,7 +66,7 @@ async fn a_dead_letter_from_an_untracked_queue_has_the_ids_of_its_sender() {
     node.send("jobs", vec![NewMessage { headers, ..NewMessage::default() }]).await;
     let first = node.receive_one("jobs").await;
     node.reject("jobs", first.receipt, "broken").await;
-    node.until("dead", |dead| dead.available == 1).await;
+    node.until("dead", |dead| dead.counts.available == 1).await;
     let sqs = sqs_alias(&node.session.origin_id().unwrap(), first.message_id.as_bytes());
     for alias in [alias_of(b"mine"), sqs] {
         assert_eq!([find(&node, "jobs", alias).len(), find(&node, "dead", alias).len()], [0, 1]);

@@ -182,7 +182,7 @@ async fn a_restore_recovers_records_offsets_and_leases() {
     assert_eq!(bodies(node, "jobs", 1).await, [vec![2]]);
     // The lease survives the restore, so its receipt is valid in the new cluster.
     node.reject("jobs", leased.receipt, "late").await;
-    node.until("jobs", |jobs| jobs.kept == 1).await;
+    node.until("jobs", |jobs| jobs.counts.kept == 1).await;
 }
 
 fn rule(subject: RuleSubject, kind: access::Kind) -> Rule {
@@ -394,10 +394,10 @@ async fn messages_in_transfer_between_shards_are_restored_exactly_once() {
         let mut all = 0;
         for queue in ["jobs", "dead"] {
             let stats = node.session.describe_queue(queue).await.expect("the queue exists");
-            if stats.moving > 0 {
+            if stats.counts.moving > 0 {
                 return None;
             }
-            all += stats.available + stats.leased + stats.scheduled;
+            all += stats.counts.available + stats.counts.leased + stats.counts.scheduled;
         }
         Some(all)
     };

@@ -145,7 +145,7 @@ async fn a_rejected_message_does_not_fail_the_rest_of_its_batch() {
         }
     }
     let described = node.session.describe_queue("q").await.expect("the queue exists");
-    assert_eq!(described.available, 45);
+    assert_eq!(described.counts.available, 45);
 }
 
 #[tokio::test(start_paused = true)]
@@ -172,7 +172,9 @@ async fn a_byte_limit_keeps_the_same_messages_however_they_are_batched() {
             let send = Send { queue: "q".to_owned(), messages, timeout: Duration::from_secs(10) };
             node.session.send(send).await.expect("the oldest messages are dropped");
         }
-        kept.push(node.session.describe_queue("q").await.expect("the queue exists").available);
+        kept.push(
+            node.session.describe_queue("q").await.expect("the queue exists").counts.available,
+        );
     }
     // Each record takes 10 bytes, so 100 fit in `bytes_max`.
     assert_eq!(kept, [100; 3]);

@@ -227,7 +227,7 @@ async fn dead_letters_are_routed_by_their_cc_keys_unless_the_key_is_overridden()
     assert_eq!(values(&dead, ORIGINAL_CC), ["c1", "c2"]);
     // Wait until both queues have finished dead-lettering, so that no more copies can arrive.
     for queue in ["plain", "other"] {
-        node.until(queue, |queue| queue.moving == 0 && queue.totals.moved == 1).await;
+        node.until(queue, |queue| queue.counts.moving == 0 && queue.totals.moved == 1).await;
     }
     for queue in ["by-own", "by-cc", "by-bcc", "by-new"] {
         assert_eq!(bodies(&node, queue).await, [""; 0], "{queue} got an extra message");
@@ -256,7 +256,7 @@ async fn kept_bcc_keys_route_dead_letters_and_stay_hidden() {
     reject_only(&node, "work").await;
     let dead = only_message(&node, "by-bcc").await;
     assert!(!dead.headers.iter().filter_map(|header| header.value.as_deref()).any(shows_key));
-    node.until("work", |queue| queue.moving == 0 && queue.totals.moved == 1).await;
+    node.until("work", |queue| queue.counts.moving == 0 && queue.totals.moved == 1).await;
     assert_eq!(bodies(&node, "by-filter").await, [""; 0]);
     let fetched = node.fetch("log", &[(0, 0)], Duration::ZERO).await.remove(0).unwrap();
     assert_eq!(records(&fetched.batches).len(), 2);

@@ -105,7 +105,7 @@ async fn busy_consumers_survive_a_leader_change() {
     assert_eq!(bodies(retry(async || node.receive_as(&standby, 1, 200).await).await), NONE);
     retry(async || node.session.detach(&standby, Departure::CANCELED).await).await.unwrap();
     let queue = retry(async || node.session.describe_queue("q").await).await.unwrap();
-    assert_eq!((queue.consumers, queue.active_consumer.as_deref()), (1, Some("active")));
+    assert_eq!((queue.counts.consumers, queue.active_consumer.as_deref()), (1, Some("active")));
     assert_eq!(node.connect("alone", true).await.unwrap_err().code, Code::QUEUE_EXCLUSIVE);
     let unused = DeleteIf { unused: true, empty: false };
     let deleted = retry(async || node.session.delete_by_id_if(queue.queue_id, unused).await).await;
@@ -184,7 +184,10 @@ async fn a_deposed_leader_neither_deletes_a_queue_nor_rejects_its_new_consumer()
         async { cluster.heal(leader) }
     );
     assert_eq!((attached.as_ref().err(), received.err()), (None, None));
-    assert_eq!(retry(async || node.session.describe_queue("q").await).await.unwrap().consumers, 3);
+    assert_eq!(
+        retry(async || node.session.describe_queue("q").await).await.unwrap().counts.consumers,
+        3
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -196,7 +199,7 @@ async fn a_dropped_consumer_is_detached_while_its_node_has_others() {
     let standby = node.connect("standby", false).await.unwrap();
     node.next_messages(&dropped, 2).await;
     sleep(Duration::from_secs(120)).await;
-    assert_eq!(node.describe("q").await.consumers, 2, "the node's heartbeats keep both");
+    assert_eq!(node.describe("q").await.counts.consumers, 2, "the node's heartbeats keep both");
     drop(dropped);
     assert_eq!(bodies(node.receive_as(&standby, 3, 1_000).await), ["0", "1", "2"]);
 }
@@ -258,7 +261,7 @@ async fn consumers_keep_their_roles_when_the_feature_level_is_raised() {
             sleep(Duration::from_secs(5)).await;
             node.session.attach(&active).await.unwrap();
             let queue = node.describe("q").await;
-            assert_eq!((queue.consumers, queue.leased), (2, 2));
+            assert_eq!((queue.counts.consumers, queue.counts.leased), (2, 2));
             assert_eq!(queue.active_consumer.as_deref(), Some("active"));
         }
         node.session.detach(&active, Departure::closed(None, true)).await.unwrap();

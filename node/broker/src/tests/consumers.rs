@@ -62,7 +62,7 @@ impl TestNode {
 
     async fn wait_consumers(&self, queue: &str, consumers: u32) {
         let polling = async {
-            while self.describe(queue).await.consumers < consumers {
+            while self.describe(queue).await.counts.consumers < consumers {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };

@@ -135,7 +135,7 @@ async fn a_redrive_that_waits_for_its_target_names_no_unrelated_lost_batch() {
     node.send_one("dead", b"intact".to_vec()).await;
     let redrive = Redrive { queue: "dead".into(), target: "full".into(), ..Redrive::default() };
     node.session.start_redrive(redrive).await.unwrap();
-    node.until("dead", |source| source.moving == 1).await;
+    node.until("dead", |source| source.counts.moving == 1).await;
     tokio::time::sleep(Duration::from_secs(1)).await;
     node.corrupt_beyond_repair().await;
     let failure = node.session.redrives("dead").await.unwrap().remove(0).failure.unwrap();

@@ -104,7 +104,7 @@ async fn redriven_messages_arrive_unless_their_target_is_deleted_too() {
         node.send_bodies(queue).await;
         let redrive = Redrive { queue: queue.into(), target: target.into(), ..Redrive::default() };
         node.session.start_redrive(redrive).await.expect("the redrive starts");
-        node.until(queue, |source| source.moving == 3).await;
+        node.until(queue, |source| source.counts.moving == 3).await;
         node.session.delete_queue(queue).await.expect("delete succeeds");
     }
     node.session.delete_queue("lost").await.expect("delete succeeds");
@@ -141,7 +141,7 @@ async fn missing_and_full_targets_are_waited_for_within_their_limits() {
     }
     tokio::time::sleep(Duration::from_secs(1)).await;
     node.create_queue("later", &[]).await;
-    node.until("later", |later| later.available == 3).await;
+    node.until("later", |later| later.counts.available == 3).await;
     eventually("only one queue drains", || node.deleted_queues() == 1).await;
     assert_eq!(node.metric(DISCARDED), 3);
     node.drained().await;

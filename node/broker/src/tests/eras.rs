@@ -130,7 +130,7 @@ async fn post(node: &TestNode) -> String {
     let receive = Receive { queue, consumer, max: 1, wait_ms: 30_000, ..Receive::default() };
     let message = node.session.receive(receive).await.unwrap().remove(0);
     settle(node, "jobs", &message, Action::Reject).await.unwrap();
-    while node.session.describe_queue("jobs").await.unwrap().moving > 0 {
+    while node.session.describe_queue("jobs").await.unwrap().counts.moving > 0 {
         sleep(Duration::from_millis(10)).await;
     }
     let first = message.headers.iter().find(|it| it.name == FIRST_ID);

@@ -121,7 +121,7 @@ async fn a_jump_is_neither_lag_nor_loss() {
     assert_eq!(new.session.group_lag("g", None).await.unwrap().0[0].records(), Some(2));
     let feed = new.session.describe_feed("f").await.unwrap().1.remove(0);
     assert_eq!((feed.offset, feed.lag, feed.missed), (head, 0, 0));
-    assert_eq!(new.session.describe_queue("q").await.unwrap().available, 3);
+    assert_eq!(new.session.describe_queue("q").await.unwrap().counts.available, 3);
     let activity = new.session.activity().await.unwrap();
     assert_eq!(Vec::from_iter(activity.groups().map(|it| it.lag)), [Some(2)]);
     assert_eq!(new.state(STORE, 0).unwrap().records(), 3);

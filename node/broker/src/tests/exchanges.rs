@@ -281,7 +281,7 @@ async fn dead_letters_go_to_every_queue_of_their_exchange_once() {
     assert_eq!(all("audit", 2).await, ["job.1", "job.2"]);
     assert_eq!(all("other", 1).await, ["jobs"]);
     let described = node.session.describe_queue("jobs").await.expect("the queue exists");
-    assert_eq!((described.moving, described.totals.moved), (0, 4));
+    assert_eq!((described.counts.moving, described.totals.moved), (0, 4));
     for queue in ["dead", "audit", "other", "jobs"] {
         assert_eq!(bodies(&node, queue).await, [""; 0], "{queue} received a duplicate");
     }
@@ -298,12 +298,12 @@ async fn unroutable_dead_letters_of_an_amqp_queue_are_dropped_and_counted() {
     // The dead letter is kept while its exchange does not exist.
     tokio::time::sleep(Duration::from_millis(50)).await;
     let described = node.session.describe_queue("jobs").await.expect("the queue exists");
-    assert_eq!(described.moving, 1);
+    assert_eq!(described.counts.moving, 1);
     exchange(&node, "graveyard", ExchangeKind::Direct).await;
     let drained = async {
         loop {
             let described = node.session.describe_queue("jobs").await.expect("the queue exists");
-            if described.moving == 0 {
+            if described.counts.moving == 0 {
                 return described.totals;
             }
             tokio::time::sleep(Duration::from_millis(20)).await;

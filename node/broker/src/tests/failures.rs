@@ -151,7 +151,7 @@ async fn an_oversized_dead_letter_is_moved_without_its_failure_headers() {
     node.reject("jobs", message.receipt, &"y".repeat(1_000)).await;
     let message = node.receive_one("dead").await;
     assert_eq!((message.body.len(), message.headers.len()), (bytes, 0));
-    node.until("jobs", |jobs| jobs.moving == 0 && jobs.totals.moved == 1).await;
+    node.until("jobs", |jobs| jobs.counts.moving == 0 && jobs.totals.moved == 1).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -181,8 +181,8 @@ async fn pending_dead_letters_are_kept_when_the_dead_letter_setting_is_removed()
         let message = node.receive_one("jobs").await;
         node.reject("jobs", message.receipt, "").await;
     }
-    node.until("jobs", |jobs| jobs.moving == 3).await;
+    node.until("jobs", |jobs| jobs.counts.moving == 3).await;
     let reset = vec!["dead_letter".to_owned()];
     node.session.alter_queue("jobs", BTreeMap::new(), reset, false).await.expect("alter succeeds");
-    node.until("jobs", |jobs| jobs.moving == 0 && jobs.kept == 3).await;
+    node.until("jobs", |jobs| jobs.counts.moving == 0 && jobs.counts.kept == 3).await;
 }

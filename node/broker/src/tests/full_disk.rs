@@ -55,7 +55,7 @@ async fn an_acknowledgement_passes_although_a_send_in_its_entry_is_rejected() {
     assert_eq!(sent.unwrap_err().code, Code::DISK_FULL);
     settled.unwrap().remove(0).expect("acknowledged");
     let queue = node.describe("q").await;
-    assert_eq!((queue.available, queue.leased), (0, 0));
+    assert_eq!((queue.counts.available, queue.counts.leased), (0, 0));
 }
 
 #[tokio::test(start_paused = true)]

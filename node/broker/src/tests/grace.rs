@@ -68,7 +68,10 @@ async fn everything_is_kept_and_reported_until_an_operator_or_low_disk_space_end
         assert!(node.receive("q", 1, 0).await.is_empty());
         assert!(node.metric("grace_remaining_seconds") > 86_000);
         let queue = node.session.describe_queue("q").await.unwrap();
-        assert_eq!((queue.totals.sent, queue.held, queue.available + queue.scheduled), (1, 1, 0));
+        assert_eq!(
+            (queue.totals.sent, queue.counts.held, queue.counts.available + queue.counts.scheduled),
+            (1, 1, 0)
+        );
         assert!(node.session.grace_notice().is_some());
         let periods = node.session.describe_grace("").await.unwrap().periods;
         let losses: Vec<_> = periods.iter().map(|it| (&*it.name, it.expiring)).collect();
@@ -82,7 +85,7 @@ async fn everything_is_kept_and_reported_until_an_operator_or_low_disk_space_end
         }
         sweep().await;
         assert_eq!(Box::pin(kept(&node)).await, [false; 4]);
-        assert_eq!(node.session.describe_queue("q").await.unwrap().held, 0);
+        assert_eq!(node.session.describe_queue("q").await.unwrap().counts.held, 0);
         alter(&node, "a", age(0)).await;
         assert_eq!(found(&node, stream("a")).await, "");
         assert_eq!(node.metric("grace_remaining_seconds"), 0);

@@ -39,7 +39,7 @@ async fn dead_letter(node: &TestNode, queue: &str, count: u32) {
 }
 
 async fn wait_for_dead_letters(node: &TestNode, count: u64) {
-    let available = async || node.session.describe_queue("dead").await.unwrap().available;
+    let available = async || node.session.describe_queue("dead").await.unwrap().counts.available;
     testing::eventually("the dead letters arrive", async || available().await == count).await;
 }
 

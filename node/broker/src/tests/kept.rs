@@ -36,7 +36,8 @@ async fn a_kept_message_is_shown_and_redriven_like_a_dead_letter() {
     node.create_queue("jobs", &[]).await;
     node.create_queue("other", &[]).await;
     reject_one(&node, "poison").await;
-    node.until("jobs", |it| (it.kept, it.available, it.oldest_ms) == (1, 0, None)).await;
+    node.until("jobs", |it| (it.counts.kept, it.counts.available, it.oldest_ms) == (1, 0, None))
+        .await;
     node.send_one("jobs", b"work".to_vec()).await;
     let page = node.session.peek("jobs", 0, 10).await.unwrap().messages;
     assert_eq!([page[0].1, page[1].1], [DeliveryState::Kept, DeliveryState::Available]);
@@ -56,7 +57,7 @@ async fn a_kept_message_is_shown_and_redriven_like_a_dead_letter() {
     assert_eq!((kept.origin.as_str(), kept.count), ("jobs", 1));
     assert_eq!(redrive(&node, "other", &kept.filter).await, (1, 0));
     assert_eq!(node.receive_one("other").await.body, "poison");
-    node.until("jobs", |it| (it.kept, it.available) == (0, 1)).await;
+    node.until("jobs", |it| (it.counts.kept, it.counts.available) == (0, 1)).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -88,10 +89,10 @@ async fn a_dead_letter_waits_for_its_binding_also_behind_many_that_have_none() {
         node.reject("jobs", message.receipt, "").await;
     }
     tokio::time::sleep(Duration::from_secs(60)).await;
-    node.until("jobs", |it| (it.moving, it.totals.dropped) == (101, 0)).await;
+    node.until("jobs", |it| (it.counts.moving, it.totals.dropped) == (101, 0)).await;
     bind(&node, "failed", "dead", "later").await;
-    node.until("dead", |it| it.available == 1).await;
-    node.until("jobs", |it| it.moving == 100).await;
+    node.until("dead", |it| it.counts.available == 1).await;
+    node.until("jobs", |it| it.counts.moving == 100).await;
     assert_eq!(node.session.purge_queue("jobs").await.unwrap(), 100);
 }
 
@@ -99,7 +100,7 @@ async fn a_dead_letter_waits_for_its_binding_also_behind_many_that_have_none() {
 async fn cancel_waiting_redrive(node: &TestNode, target: &str) {
     let cancel = async {
         tokio::time::sleep(Duration::from_secs(5)).await;
-        node.until("jobs", |it| (it.kept, it.moving) == (0, 1)).await;
+        node.until("jobs", |it| (it.counts.kept, it.counts.moving) == (0, 1)).await;
         node.session.cancel_redrive("jobs", 1).await.unwrap();
     };
     assert_eq!(tokio::join!(redrive(node, target, ""), cancel).0, (0, 0));
@@ -117,7 +118,8 @@ async fn a_canceled_redrive_to_another_queue_keeps_the_message_again() {
     node.send_one("dead", b"old".to_vec()).await;
     reject_one(&node, "poison").await;
     cancel_waiting_redrive(&node, "dead").await;
-    node.until("jobs", |it| (it.kept, it.available, it.moving) == (1, 0, 0)).await;
+    node.until("jobs", |it| (it.counts.kept, it.counts.available, it.counts.moving) == (1, 0, 0))
+        .await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -128,6 +130,9 @@ async fn a_redrive_into_its_own_full_queue_waits_and_can_be_canceled() {
         reject_one(&node, "poison").await;
         node.send_one("jobs", b"work".to_vec()).await;
         cancel_waiting_redrive(&node, "").await;
-        node.until("jobs", |it| (it.kept, it.available, it.moving) == (1, 1, 0)).await;
+        node.until("jobs", |it| {
+            (it.counts.kept, it.counts.available, it.counts.moving) == (1, 1, 0)
+        })
+        .await;
     }
 }

@@ -144,7 +144,8 @@ async fn settlements_do_not_wait_for_responses() {
     for (left, message) in (0..4).rev().zip(received) {
         let settle = Settle { receipt: message.receipt, action: Action::Acknowledge, cause: None };
         calls.push(Box::pin(node.session.settle("q", vec![settle])));
-        let is_settled = async || leader.session.describe_queue("q").await.unwrap().leased == left;
+        let is_settled =
+            async || leader.session.describe_queue("q").await.unwrap().counts.leased == left;
         tokio::select! {
             biased;
             _ = select_all(&mut calls) => panic!("a settlement ended before the next was stored"),

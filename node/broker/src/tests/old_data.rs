@@ -193,7 +193,7 @@ async fn an_old_auto_delete_queue_waits_for_a_lease_from_before_the_upgrade() {
     let other = node.connect("other", false).await.unwrap();
     node.session.detach(&other, Departure::CANCELED).await.unwrap();
     node.pass(60).await;
-    assert_eq!(node.describe("q").await.leased, 1);
+    assert_eq!(node.describe("q").await.counts.leased, 1);
     node.pass(90).await;
     eventually("the queue is deleted", || node.is_deleted("q")).await;
 }
@@ -265,11 +265,15 @@ async fn a_restore_spares_old_messages_from_a_limit_that_only_the_catalog_had() 
             Box::pin(stored.restore(&node.session)).await;
         }
         node.pass(5).await;
-        assert_eq!(node.describe("q").await.available, 10, "level {level}");
+        assert_eq!(node.describe("q").await.counts.available, 10, "level {level}");
         for body in 0..5 {
             node.send_one("q", vec![body]).await;
         }
         node.pass(5).await;
-        assert_eq!(node.describe("q").await.available, 13, "the limit applies to later messages");
+        assert_eq!(
+            node.describe("q").await.counts.available,
+            13,
+            "the limit applies to later messages"
+        );
     }
 }

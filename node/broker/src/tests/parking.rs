@@ -52,18 +52,18 @@ async fn a_full_queue_blocks_no_other_redrive_target_and_gets_its_messages_in_or
         node.reject_sent("a", &[&format!("a{number}")]).await;
         node.reject_sent("b", &[&format!("b{number}")]).await;
     }
-    node.until("dead", |dead| dead.available == 6).await;
+    node.until("dead", |dead| dead.counts.available == 6).await;
     node.send("a", vec![message("occupied")]).await;
     let back = Redrive { queue: "dead".to_owned(), ..Redrive::default() };
     node.session.start_redrive(back).await.expect("the redrive starts");
-    node.until("b", |free| free.available == 3).await;
+    node.until("b", |free| free.counts.available == 3).await;
     assert_eq!(bodies(&node.receive("b", 9, 10_000).await), ["b0", "b1", "b2"]);
-    node.until("dead", |dead| dead.moving == 3 && dead.totals.moved == 3).await;
+    node.until("dead", |dead| dead.counts.moving == 3 && dead.totals.moved == 3).await;
     for expected in ["occupied", "a0", "a1", "a2"] {
         assert_eq!(node.take_one("a").await, expected);
     }
-    node.until("dead", |dead| dead.moving == 0 && dead.totals.moved == 6).await;
-    node.until("a", |full| full.available == 0 && full.totals.sent == 7).await;
+    node.until("dead", |dead| dead.counts.moving == 0 && dead.totals.moved == 6).await;
+    node.until("a", |full| full.counts.available == 0 && full.totals.sent == 7).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -90,13 +90,13 @@ async fn a_dead_letter_exchange_delivers_to_free_queues_while_another_is_full() 
         let receipt = node.receive_one("jobs").await.receipt;
         node.reject("jobs", receipt, "no").await;
     }
-    node.until("free", |free| free.available == 3).await;
+    node.until("free", |free| free.counts.available == 3).await;
     assert_eq!(bodies(&node.receive("free", 9, 10_000).await), ["1", "2", "3"]);
-    node.until("jobs", |jobs| jobs.moving == 2 && jobs.totals.moved == 1).await;
+    node.until("jobs", |jobs| jobs.counts.moving == 2 && jobs.totals.moved == 1).await;
     for expected in ["occupied", "1", "3"] {
         assert_eq!(node.take_one("full").await, expected);
     }
-    node.until("jobs", |jobs| jobs.moving == 0 && jobs.totals.moved == 3).await;
+    node.until("jobs", |jobs| jobs.counts.moving == 0 && jobs.totals.moved == 3).await;
     node.until("free", |free| free.totals.sent == 3).await;
 }
 
@@ -119,11 +119,11 @@ async fn dead_letters_for_a_missing_queue_are_parked_and_block_no_others() {
     assert!(error.detail.contains("2 of the selected messages could not be moved"), "{error}");
     assert_eq!(bodies(&[node.receive_one("other").await]), ["moved"]);
     node.reject_sent("jobs", &["3"]).await;
-    node.until("jobs", |jobs| jobs.moving == 3).await;
+    node.until("jobs", |jobs| jobs.counts.moving == 3).await;
     node.create_queue("later", &[]).await;
-    node.until("later", |later| later.available == 3).await;
+    node.until("later", |later| later.counts.available == 3).await;
     assert_eq!(bodies(&node.receive("later", 9, 10_000).await), ["1", "2", "3"]);
-    node.until("jobs", |jobs| jobs.moving == 0).await;
+    node.until("jobs", |jobs| jobs.counts.moving == 0).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -134,22 +134,22 @@ async fn parked_dead_letters_follow_a_changed_dead_letter_setting() {
     node.send("full", vec![message("occupied")]).await;
     node.create_queue("jobs", &[("dead_letter", "full")]).await;
     node.reject_sent("jobs", &["1", "2"]).await;
-    node.until("jobs", |jobs| jobs.moving == 2).await;
+    node.until("jobs", |jobs| jobs.counts.moving == 2).await;
     node.set("jobs", "dead_letter", "free").await;
     node.reject_sent("jobs", &["3"]).await;
-    node.until("free", |free| free.available == 3).await;
+    node.until("free", |free| free.counts.available == 3).await;
     node.reject_sent("jobs", &["4"]).await;
-    node.until("free", |free| free.available == 4).await;
-    node.until("jobs", |jobs| jobs.moving == 0 && jobs.totals.moved == 4).await;
+    node.until("free", |free| free.counts.available == 4).await;
+    node.until("jobs", |jobs| jobs.counts.moving == 0 && jobs.totals.moved == 4).await;
     assert_eq!(bodies(&node.receive("full", 9, 0).await), ["occupied"]);
     // A message that waits for room in the dead-letter queue is kept when `dead_letter` is
     // unset.
     node.set("jobs", "dead_letter", "full").await;
     node.reject_sent("jobs", &["5"]).await;
-    node.until("jobs", |jobs| jobs.moving == 1).await;
+    node.until("jobs", |jobs| jobs.counts.moving == 1).await;
     let reset = vec!["dead_letter".to_owned()];
     node.session.alter_queue("jobs", BTreeMap::new(), reset, false).await.expect("alter succeeds");
-    node.until("jobs", |jobs| jobs.moving == 0 && jobs.kept == 1).await;
+    node.until("jobs", |jobs| jobs.counts.moving == 0 && jobs.counts.kept == 1).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -166,9 +166,10 @@ async fn a_purge_removes_the_dead_letters_of_a_missing_or_full_target() {
         }
         // With the limit from the start, the waiting dead letters would refuse further messages.
         node.set("jobs", "length_max", "1").await;
-        node.until("jobs", |it| it.moving == 4_999).await;
+        node.until("jobs", |it| it.counts.moving == 4_999).await;
         assert_eq!(node.session.purge_queue("jobs").await, Ok(5_000), "{target:?}");
-        node.until("jobs", |it| (it.moving, it.bytes, it.totals.purged) == (0, 0, 5_000)).await;
+        node.until("jobs", |it| (it.counts.moving, it.bytes, it.totals.purged) == (0, 0, 5_000))
+            .await;
         node.reject_sent("jobs", &["new"]).await;
         eventually("parked", || node.metric(r#"broker_queue_parked{queue="jobs"}"#) == 1).await;
         assert_eq!(node.metric(r#"broker_queue_moving{queue="jobs"}"#), 1);
@@ -207,7 +208,7 @@ async fn a_purge_keeps_parked_dead_letters_whose_target_now_accepts_them() {
             false => node.create_queue("dead", &[]).await,
         }
         assert_eq!(node.session.purge_queue("jobs").await, Ok(0));
-        node.until("dead", |dead| dead.available == 3).await;
+        node.until("dead", |dead| dead.counts.available == 3).await;
         assert_eq!(bodies(&node.receive("dead", 9, 0).await), ["1", "2", "3"]);
     }
 }
@@ -222,7 +223,7 @@ async fn a_purge_keeps_redriven_messages_among_dead_letters() {
     node.send("jobs", vec![message("moved")]).await;
     let (queue, target) = ("jobs".to_owned(), "full".to_owned());
     node.session.redrive(Redrive { queue, target, ..Redrive::default() }).await.unwrap();
-    node.until("jobs", |jobs| jobs.moving == 2).await;
+    node.until("jobs", |jobs| jobs.counts.moving == 2).await;
     node.reject_sent("jobs", &["2"]).await;
     assert_eq!(node.session.purge_queue("jobs").await, Ok(2));
     assert_eq!([node.take_one("full").await, node.take_one("full").await], ["occupied", "moved"]);

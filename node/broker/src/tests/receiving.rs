@@ -52,7 +52,7 @@ impl TestNode {
     }
 
     async fn available_q(&self) -> u64 {
-        self.session.describe_queue("q").await.expect("the queue exists").available
+        self.session.describe_queue("q").await.expect("the queue exists").counts.available
     }
 
     async fn wait_available(&self, available: u64) {
@@ -387,7 +387,9 @@ async fn the_leases_of_a_consumer_that_stops_receiving_return_in_order_without_a
     let (node, consumer) = TestNode::slow(Options::default()).await;
     let pause = async {
         sleep(SLOW_SYNC * 2).await;
-        assert!(node.session.describe_queue("q").await.expect("the queue exists").leased > 1);
+        assert!(
+            node.session.describe_queue("q").await.expect("the queue exists").counts.leased > 1
+        );
         sleep(SLOW_SYNC * 10).await;
         assert_eq!(node.available_q().await, 11);
     };

@@ -65,7 +65,7 @@ impl TestNode {
     }
 
     async fn available(&self, queue: &str) -> u64 {
-        self.session.describe_queue(queue).await.expect("the queue exists").available
+        self.session.describe_queue(queue).await.expect("the queue exists").counts.available
     }
 }
 

@@ -153,9 +153,9 @@ async fn a_canceled_request_is_not_delivered() {
         let mut request = Request { queue: queue.to_owned(), ..request("x", LONG) };
         request.message.group = "g".to_owned();
         let pending = tokio::spawn(async move { session.request(request).await });
-        node.until(queue, |queue| queue.available == 1).await;
+        node.until(queue, |queue| queue.counts.available == 1).await;
         pending.abort();
-        node.until(queue, |queue| queue.available == 0 && queue.totals.dropped == 1).await;
+        node.until(queue, |queue| queue.counts.available == 0 && queue.totals.dropped == 1).await;
         assert!(node.receive(queue, 1, 0).await.is_empty());
     }
 }
@@ -171,11 +171,11 @@ async fn a_redrive_skips_expired_requests() {
     let pending = tokio::spawn(async move { session.request(request("x", LONG)).await });
     let received = node.receive_one(QUEUE).await;
     node.reject(QUEUE, received.receipt, "not yet").await;
-    node.until("dead", |dead| dead.available == 1).await;
+    node.until("dead", |dead| dead.counts.available == 1).await;
     assert_eq!(node.run_redrive(redrive()).await.progress.moved, 1);
     let received = node.receive_one(QUEUE).await;
     node.reject(QUEUE, received.receipt, "not yet").await;
-    node.until("dead", |dead| dead.available == 1).await;
+    node.until("dead", |dead| dead.counts.available == 1).await;
     // Restart the node with a clock past the request's deadline. A running node would ignore the
     // clock jump.
     pending.abort();
@@ -183,7 +183,7 @@ async fn a_redrive_skips_expired_requests() {
     let node = node_at(node.disk.clone(), BEGIN_MS + 61_000).await;
     let progress = node.run_redrive(redrive()).await.progress;
     assert_eq!((progress.moved, progress.stranded), (0, 1));
-    node.until("dead", |dead| dead.available == 1).await;
+    node.until("dead", |dead| dead.counts.available == 1).await;
 }
 
 #[tokio::test(start_paused = true)]

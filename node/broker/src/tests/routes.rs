@@ -284,7 +284,7 @@ async fn a_redrive_changes_headers_only_with_write_on_the_origins() {
     queue(&node, "jobs", &[("dead_letter", "dead")]).await;
     node.send("jobs", vec![NewMessage::default()]).await;
     node.reject("jobs", node.receive_one("jobs").await.receipt, "no").await;
-    node.until("dead", |dead| dead.available == 1).await;
+    node.until("dead", |dead| dead.counts.available == 1).await;
     let back = Redrive { queue: "dead".to_owned(), ..Redrive::default() };
     let set = Redrive { set_headers: vec![("account".to_owned(), "x".into())], ..back.clone() };
     let remove = Redrive { remove_headers: vec!["account".to_owned()], ..back.clone() };

@@ -113,7 +113,11 @@ async fn an_exclusive_consumer_blocks_others_and_its_detach_deletes_the_queue() 
     create(session, "q", &[("auto_delete", "true")]).await;
     send(session, text("got")).await.unwrap();
     receive(session, "q").await;
-    assert_eq!(session.describe_queue("q").await.unwrap().consumers, 0, "a get is not a consumer");
+    assert_eq!(
+        session.describe_queue("q").await.unwrap().counts.consumers,
+        0,
+        "a get is not a consumer"
+    );
     let one = node.connect("one", true).await.unwrap();
     for sole in [false, true] {
         assert_eq!(node.connect("two", sole).await.unwrap_err().code, Code::QUEUE_EXCLUSIVE);

@@ -66,8 +66,10 @@ async fn a_lost_stream_returns_its_unseen_leases_in_order_without_an_attempt() {
     cluster.stall_responses(remote);
     let (received, ()) = tokio::join!(Box::pin(remote_node.take(&consumer, 5, 9)), async {
         node.send_large(1..6).await;
-        crate::testing::eventually("all are leased", async || node.describe("q").await.leased == 6)
-            .await;
+        crate::testing::eventually("all are leased", async || {
+            node.describe("q").await.counts.leased == 6
+        })
+        .await;
         cluster.cut(remote);
         sleep(Duration::from_millis(100)).await;
         cluster.heal(remote);

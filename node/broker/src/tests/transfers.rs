@@ -49,7 +49,7 @@ async fn messages_at_the_limits_can_be_dead_lettered_and_redriven() {
         let message = node.receive_one("jobs").await;
         node.reject("jobs", message.receipt, &"y".repeat(1_000)).await;
     }
-    node.until("dead", |dead| dead.available == 3).await;
+    node.until("dead", |dead| dead.counts.available == 3).await;
     let dead = node.receive("dead", 3, 10_000).await;
     let error_len = |message: &Message| headers(message)["kontiki.dlq.error"].len();
     assert_eq!(dead.iter().map(error_len).collect::<Vec<_>>(), [1_000; 3]);
@@ -61,7 +61,7 @@ async fn messages_at_the_limits_can_be_dead_lettered_and_redriven() {
     }
     let progress = Progress { examined: 3, moved: 3, ..Progress::default() };
     assert_eq!(node.run_redrive(redrive("")).await.progress, progress);
-    node.until("dead", |dead| dead.moving == 0).await;
+    node.until("dead", |dead| dead.counts.moving == 0).await;
     let back = node.receive("jobs", 3, 10_000).await;
     let sizes: Vec<_> = back.iter().map(|one| (one.body.len(), one.headers.len())).collect();
     assert_eq!(sizes.iter().map(|size| size.0).collect::<Vec<_>>(), [1_048_400, 4, 4]);
@@ -78,15 +78,15 @@ async fn undeliverable_redriven_messages_return_to_the_source_and_block_nothing(
     node.send("dead", three.to_vec()).await;
     let number = node.session.start_redrive(redrive("other")).await.expect("the redrive starts");
     // The target queue accepts only one of the three messages, so two keep waiting to be moved.
-    node.until("dead", |dead| dead.moving == 2).await;
-    node.until("other", |other| other.available == 1).await;
+    node.until("dead", |dead| dead.counts.moving == 2).await;
+    node.until("other", |other| other.counts.available == 1).await;
     node.send("dead", vec![message("4", "", 0)]).await;
     let fourth = node.receive_one("dead").await;
     node.reject("dead", fourth.receipt, "").await;
     assert_eq!(bodies(&[node.receive_one("grave").await]), ["4"]);
-    node.until("dead", |dead| dead.moving == 2).await;
+    node.until("dead", |dead| dead.counts.moving == 2).await;
     node.session.delete_queue("other").await.expect("the queue exists");
-    node.until("dead", |dead| dead.moving == 0 && dead.available == 2).await;
+    node.until("dead", |dead| dead.counts.moving == 0 && dead.counts.available == 2).await;
     let task = node.wait_redrive(number).await;
     assert_eq!((task.status, task.progress.moved, task.progress.stranded), (Status::Failed, 1, 2));
     assert_eq!(bodies(&node.receive("dead", 9, 1_000).await), ["2", "3"]);
@@ -106,9 +106,9 @@ async fn groups_keep_their_order_through_a_queue_without_groups() {
         rejected += received.len();
         node.reject_all("orders", received).await;
     }
-    node.until("dead", |dead| dead.available == 3).await;
+    node.until("dead", |dead| dead.counts.available == 3).await;
     assert_eq!(node.run_redrive(redrive("")).await.progress.moved, 3);
-    node.until("orders", |orders| orders.available == 3).await;
+    node.until("orders", |orders| orders.counts.available == 3).await;
     // A new message is ordered after the messages of its group that were moved back from the
     // dead-letter queue.
     node.send("orders", vec![message("a3", "A", 0)]).await;
@@ -133,9 +133,9 @@ async fn priorities_survive_a_queue_without_priorities() {
     node.send("jobs", vec![message("first", "", 9)]).await;
     let first = node.receive("jobs", 1, 10_000).await;
     node.reject_all("jobs", first).await;
-    node.until("dead", |dead| dead.available == 2).await;
+    node.until("dead", |dead| dead.counts.available == 2).await;
     assert_eq!(node.run_redrive(redrive("")).await.progress.moved, 2);
-    node.until("jobs", |jobs| jobs.available == 2).await;
+    node.until("jobs", |jobs| jobs.counts.available == 2).await;
     let received = node.receive("jobs", 9, 10_000).await;
     assert_eq!(bodies(&received), ["first", "later"]);
 }
@@ -146,8 +146,9 @@ async fn dead_letter_cycles_without_a_rejection_end_in_kept_messages() {
     node.create_queue("a", &[("time_to_live_ms", "20"), ("dead_letter", "b")]).await;
     node.create_queue("b", &[("time_to_live_ms", "20"), ("dead_letter", "a")]).await;
     node.send("a", vec![message("1", "", 0), message("2", "", 0)]).await;
-    node.until("b", |b| b.kept == 2).await;
-    node.until("a", |a| a.available == 0 && a.moving == 0 && a.totals.sent == 2).await;
+    node.until("b", |b| b.counts.kept == 2).await;
+    node.until("a", |a| a.counts.available == 0 && a.counts.moving == 0 && a.totals.sent == 2)
+        .await;
     assert_eq!(node.metric("broker_queue_went_round_total"), 0);
     assert_eq!(node.metric("broker_unroutable_dead_letters_total"), 0);
     // A message may go round a dead-letter cycle indefinitely if a consumer rejects it on the way.
@@ -180,5 +181,5 @@ async fn large_dead_letters_move_while_another_read_holds_memory() {
     // Together, the dead letters exceed the read budget.
     let _other_read = node.broker.node().reads.reserve(1).expect("nothing else is reserved");
     node.session.settle("jobs", settlements).await.expect("a valid call");
-    node.until("dead", |dead| dead.available == 8).await;
+    node.until("dead", |dead| dead.counts.available == 8).await;
 }

@@ -172,7 +172,7 @@ async fn an_invalid_write_is_named_and_nothing_is_stored() {
         assert!(error.detail.starts_with("write 2 (") && error.detail.contains(text), "{error}");
     }
     assert_eq!(bodies(&node, "out").await, [""; 0]);
-    assert_eq!(node.session.describe_queue("jobs").await.unwrap().leased, 1);
+    assert_eq!(node.session.describe_queue("jobs").await.unwrap().counts.leased, 1);
 }
 
 #[tokio::test(start_paused = true)]

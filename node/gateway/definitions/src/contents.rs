@@ -31,7 +31,7 @@ pub(crate) async fn describe(session: &Session, changes: &mut [Change]) {
 
 async fn count(session: &Session, definition: &Definition) -> Option<String> {
     if let Definition::Queue(queue) = definition {
-        let it = session.describe_queue(&queue.name()).await.ok()?;
+        let it = session.describe_queue(&queue.name()).await.ok()?.counts;
         let messages = it.available + it.leased + it.scheduled + it.moving + it.kept;
         return Some(match it.held {
             0 => format!("messages: {messages}"),

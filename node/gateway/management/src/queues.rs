@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use kontiki_amqp::topology::{
     DeclareQueue, EffectivePolicy, Policies, Queue, QueueType, VirtualHost,
 };
-use kontiki_broker::queues::{MessageBytes, Series, Trend};
+use kontiki_broker::queues::{Counts, MessageBytes, Series, Trend};
 use serde_json::{Value, json};
 
 use crate::call::RequestContext;
@@ -24,10 +24,7 @@ const SORTED_ROWS_MAX: usize = 5_000;
 /// The state of a queue, as reported by its leader.
 struct Status {
     trend: Trend,
-    scheduled: u64,
-    moving: u64,
-    held: u64,
-    consumers: u32,
+    counts: Counts,
     bytes: Option<MessageBytes>,
 }
 
@@ -132,9 +129,7 @@ async fn add_rows(
 async fn statuses(viewer: &VirtualHost, names: Vec<String>) -> Result<BTreeMap<u64, Status>> {
     let known = viewer.session().count_queues(names).await?.into_iter().filter_map(|one| {
         let (counts, trend) = one.counts.zip(one.trend)?;
-        let (scheduled, consumers) = (counts.scheduled, counts.consumers);
-        let (moving, held, bytes) = (counts.moving, counts.held, one.message_bytes);
-        Some((one.queue_id, Status { trend, scheduled, moving, held, consumers, bytes }))
+        Some((one.queue_id, Status { trend, counts, bytes: one.message_bytes }))
     });
     Ok(known.collect())
 }
@@ -169,14 +164,8 @@ pub(crate) async fn get(call: &RequestContext, host: &str, name: &str) -> Result
         let it = Box::pin(host.session().describe_queue(&found.1.native)).await?;
         details["message_bytes"] = it.message_bytes.total.into();
         details["message_stats"] = statistics.message_stats(&[&it.trend]);
-        found.2 = Some(Status {
-            trend: it.trend,
-            scheduled: it.scheduled,
-            moving: it.moving,
-            held: it.held,
-            consumers: it.consumers,
-            bytes: Some(it.message_bytes),
-        });
+        found.2 =
+            Some(Status { trend: it.trend, counts: it.counts, bytes: Some(it.message_bytes) });
     }
     let (_, queue, status) = found;
     let status = status.map(|status| status.to_json(&statistics));
@@ -219,7 +208,7 @@ pub(crate) fn definition(host: &VirtualHost, queue: &Queue) -> Value {
 async fn stream_status(host: &VirtualHost, stream: &Queue) -> Option<Status> {
     let (messages, _) = Box::pin(host.counts(stream)).await.ok()?;
     let trend = Trend::constant(messages.into());
-    Some(Status { trend, scheduled: 0, moving: 0, held: 0, consumers: 0, bytes: None })
+    Some(Status { trend, counts: Counts::default(), bytes: None })
 }
 
 /// Counts the consumers of streams. Only the nodes that they are connected to know them.
@@ -232,16 +221,17 @@ async fn count_consumers(call: &RequestContext, rows: &mut [Row<'_>]) {
     let counts = clients::consumer_counts(call, &filter).await;
     for (host, queue, status) in rows {
         if let Some(status) = status.as_mut().filter(|_| queue.kind == QueueType::Stream) {
-            status.consumers = counts.get(&host.native(&queue.name)).copied().unwrap_or(0);
+            status.counts.consumers = counts.get(&host.native(&queue.name)).copied().unwrap_or(0);
         }
     }
 }
 
 impl Status {
     fn to_json(&self, statistics: &Statistics) -> Value {
+        let Counts { consumers, scheduled, moving, held, .. } = self.counts;
         let more = json!({
-            "state": "running", "consumers": self.consumers, "messages_delayed": self.scheduled,
-            "messages_dlx": self.moving, "messages_held": self.held,
+            "state": "running", "consumers": consumers, "messages_delayed": scheduled,
+            "messages_dlx": moving, "messages_held": held,
         });
         let bytes = self.bytes.map(|MessageBytes { total, leased }| {
             json!({

@@ -10,6 +10,7 @@
 //! | `consumers` | attaches and detaches consumers |
 //! | `transfer` | moves messages to other queues: dead letters and redrives |
 //! | `administration`, `lookup` | create, alter, describe, purge, list and find queues |
+//! | [`counts`] | the counts of a queue's messages, for listings, statistics and metrics |
 //! | `statistics` | metrics, message rates and the progress of consumers |
 //! | [`exchanges`], [`requests`] | publish and bind; request/reply |
 //! | [`messages`], [`inspection`] | ids, receipts and broker headers; scans and summaries |
@@ -21,6 +22,7 @@
 mod administration;
 mod background;
 mod consumers;
+pub mod counts;
 mod delivery;
 pub mod exchanges;
 pub mod inspection;
@@ -43,12 +45,13 @@ pub use kontiki_state::queue::{
 pub use self::administration::admin::{Create, Description, Totals, check_settings};
 pub use self::administration::cleanup::CONSUMED_LABEL;
 pub use self::administration::info::QueueInfo;
-pub use self::administration::list::{Counts, List, MessageBytes, QueueListing};
+pub use self::administration::list::{List, MessageBytes, QueueListing};
 pub use self::consumers::BreakerState;
 pub use self::consumers::attachment::Attachment;
 pub use self::consumers::change::DeleteIf;
 pub use self::consumers::gateway::Departure;
 pub use self::consumers::leader::polling_key;
+pub use self::counts::Counts;
 pub use self::delivery::peek::{DeliveryState, PeekPage};
 pub use self::delivery::receive::{Message, Receive};
 pub use self::delivery::recipient::Recipient;

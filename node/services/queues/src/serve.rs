@@ -30,6 +30,7 @@ use tokio::time::Instant;
 pub(crate) use self::records::load_local;
 use self::records::{MessageRecords, load, mark_qualified, postponement_ms, to_delivered};
 use crate::consumers::{ConsumerStats, leader};
+use crate::counts::{measure, to_peer};
 use crate::delivery::dispatcher::PendingReceive;
 use crate::delivery::leased::LeaseGuard;
 use crate::delivery::peek::DeliveryState as PeekedState;
@@ -543,16 +544,9 @@ fn count(
     } else {
         rows::batches(view, space, queue, state.live_from(partition), 1)?
     };
-    let counts = state.counts();
     let Totals { enqueued, acquired, acknowledged, leases_ended, dropped, .. } = state.totals;
     let Totals { moved, purged, duplicates, failed, processing_ms, timed, .. } = state.totals;
     let counts = QueueCounts {
-        available: counts.available,
-        leased: counts.leased,
-        scheduled: counts.scheduled,
-        moving: counts.moving,
-        held: Some(state.grace.held).filter(|held| *held > 0),
-        kept: Some(state.kept.messages).filter(|kept| *kept > 0),
         bytes: partition.bytes,
         oldest_ms: oldest.first().map_or(0, |batch| batch.row.append_time),
         end_offset: partition.log_end_offset.0,
@@ -566,11 +560,10 @@ fn count(
             purged,
             duplicates,
         ],
-        consumers: QueueConsumers::default(),
         processing: [failed, processing_ms, timed],
-        samples: Vec::new(),
         message_bytes: [state.bytes, state.leased_bytes],
         limit_usage: partition.kind.queue().map(|settings| state.limit_usage(settings).into()),
+        ..to_peer(measure(&state))
     };
     Ok(Some((counts, state.consumers)))
 }

@@ -120,8 +120,8 @@ fn queue<'a>(round: &Round<'_>, catalog: &Catalog, _: &Store, queue: &'a QueueAc
     let messages = change.and_then(|(change, _)| change.messages(id, is_new));
     let [_, bytes_in, _, bytes_out] = round.traffic(id);
     let metrics = [
-        Some(stats.available as f64),
-        Some(stats.leased as f64),
+        Some(stats.counts.available as f64),
+        Some(stats.counts.leased as f64),
         queue.dead_letters().map(|count| count as f64),
         messages.map(|[sent, _]| sent),
         messages.map(|[_, delivered]| delivered),

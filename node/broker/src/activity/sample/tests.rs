@@ -46,7 +46,7 @@ fn queue_rates_survive_a_leader_change() {
     let now = sample(start + Duration::from_secs(10), now);
     let flow = now.flows(Some(&before))[&TOPIC];
     assert_eq!((flow.records_in, flow.records_out), (2.0, 1.0));
-    let available = now.queue_stats(TOPIC, None).map(|content| content.available);
+    let available = now.queue_stats(TOPIC, None).map(|content| content.counts.available);
     assert_eq!(available, Some(20), "newest report");
     assert_eq!(now.queue_stats(8, None), None);
 }

@@ -29,7 +29,7 @@ async fn publish_to(node: &TestNode, queue: &str) {
 
 /// Redrives the only message of `dead`, which it selects by the filter of its summary.
 async fn redrive_back(node: &TestNode) {
-    node.until("dead", |dead| dead.available == 1).await;
+    node.until("dead", |dead| dead.counts.available == 1).await;
     let scan = QueueScan { queue: "dead".to_owned(), ..QueueScan::default() };
     let group = node.session.summarize_queue(scan).await.unwrap().groups.remove(0);
     assert_eq!(group.origin, "jobs");
@@ -70,7 +70,7 @@ async fn the_origin_and_route_survive_a_retry_loop_and_a_redrive_to_another_queu
     publish_to(&node, "delay").await;
     let route = fail(&node).await;
     assert_ne!(fail(&node).await, route);
-    node.until("retry", |retry| retry.available == 1).await;
+    node.until("retry", |retry| retry.counts.available == 1).await;
     let aside = Redrive { queue: "retry".to_owned(), target: "dead".to_owned(), ..redrive() };
     node.session.start_redrive(aside).await.unwrap();
     redrive_back(&node).await;

@@ -26,7 +26,7 @@ async fn a_moved_message_keeps_its_due_and_expiry_times() {
     for (seconds, expected) in [(5, (1, 1, 0)), (12, (0, 1, 1)), (20, (1, 0, 1))] {
         node.pass(seconds).await;
         let jobs = node.session.describe_queue("jobs").await.unwrap();
-        assert_eq!((jobs.available, jobs.scheduled, jobs.totals.dropped), expected);
+        assert_eq!((jobs.counts.available, jobs.counts.scheduled, jobs.totals.dropped), expected);
     }
     let later = node.receive_one("jobs").await;
     assert!(later.headers.iter().any(|header| header.name == "kontiki.deliver-at"));
@@ -39,7 +39,7 @@ async fn an_expired_dead_letter_is_delivered_after_its_redrive() {
     node.create_queue("jobs", &[("dead_letter", "dead")]).await;
     for target in ["", "jobs"] {
         node.send("jobs", vec![expiring(100)]).await;
-        node.until("dead", |dead| dead.available == 1).await;
+        node.until("dead", |dead| dead.counts.available == 1).await;
         node.run_redrive(Redrive { target: target.to_owned(), ..redrive() }).await;
         sleep(Duration::from_secs(5)).await;
         assert_eq!(node.take_one("jobs").await, "code");
@@ -67,7 +67,7 @@ async fn a_redrive_fails_if_selected_messages_stay() {
         assert_eq!(last, Progress { examined: 3, moved: 1, stranded: 2, filter_errors: 0 });
         assert!(error.detail.contains("2 of the selected messages could not be moved"), "{error}");
         let dead = node.session.describe_queue("dead").await.unwrap();
-        assert_eq!((dead.leased, dead.scheduled), (1, 1));
+        assert_eq!((dead.counts.leased, dead.counts.scheduled), (1, 1));
 
         let unselected = Redrive { filter: "false".to_owned(), ..redrive() };
         assert_eq!(node.run_redrive(unselected).await.status, Status::Completed);
@@ -81,9 +81,9 @@ async fn a_scheduled_message_that_returns_keeps_its_due_time() {
     node.create_queue("dead", &[]).await;
     node.send("dead", vec![delayed(7_200_000)]).await;
     let number = node.session.start_redrive(redrive()).await.unwrap();
-    node.until("dead", |dead| dead.moving == 1).await;
+    node.until("dead", |dead| dead.counts.moving == 1).await;
     node.session.delete_queue("jobs").await.unwrap();
-    node.until("dead", |dead| dead.moving == 0 && dead.scheduled == 1).await;
+    node.until("dead", |dead| dead.counts.moving == 0 && dead.counts.scheduled == 1).await;
     assert_eq!(node.wait_redrive(number).await.status, Status::Failed);
 }
 
@@ -99,7 +99,7 @@ async fn a_level_that_cannot_move_scheduled_messages_reports_them() {
     node.receive_one("dead").await;
     let task = node.run_redrive(redrive()).await;
     assert_eq!((task.status, task.progress.moved, task.progress.stranded), (Status::Failed, 1, 2));
-    assert_eq!(node.session.describe_queue("dead").await.unwrap().scheduled, 1);
+    assert_eq!(node.session.describe_queue("dead").await.unwrap().counts.scheduled, 1);
 
     let remove_headers = Redrive::SQS_REMOVED_HEADERS.map(str::to_owned).to_vec();
     let sqs = Redrive { remove_headers, only_available: true, ..redrive() };
@@ -112,7 +112,7 @@ async fn the_time_to_live_of_the_source_stays_behind() {
     node.create_queue("jobs", &[]).await;
     node.create_queue("dead", &[("time_to_live_ms", "30s")]).await;
     node.send("dead", vec![NewMessage { ttl_after_delay: true, ..delayed(1_000) }]).await;
-    node.until("dead", |dead| dead.available == 1).await;
+    node.until("dead", |dead| dead.counts.available == 1).await;
     assert_eq!(node.run_redrive(redrive()).await.progress.moved, 1);
     sleep(Duration::from_secs(45)).await;
     assert_eq!(node.available("jobs").await, 1);

@@ -58,7 +58,7 @@ async fn a_redrive_from_before_an_upgrade_drops_nothing() {
     old.apply(dead.shard, start.into(), Vec::new()).await;
 
     let node = old.upgrade().await;
-    node.until("dead", |dead| dead.moving == 4).await;
+    node.until("dead", |dead| dead.counts.moving == 4).await;
     let next = node.run_redrive(redrive()).await;
     assert_eq!((next.status, next.progress.stranded), (Status::Completed, 0), "they will arrive");
     expect_all(&node, 6).await;

@@ -28,7 +28,7 @@ async fn process(count: usize, crashes: bool) -> Vec<usize> {
             accepted += 1;
         }
     }
-    let failed = node.session.describe_queue(&queues(&node).failed).await.unwrap().available;
+    let failed = node.session.describe_queue(&queues(&node).failed).await.unwrap().counts.available;
     assert_eq!((accepted, failed), (count - 1, 1), "{sizes:?}");
     let leases = node.metric("broker_queue_delivered_total");
     assert!(leases < 12 * count as u64, "{leases} leases for {count} records");

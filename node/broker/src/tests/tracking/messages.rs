@@ -40,7 +40,7 @@ async fn process(node: &TestNode, queue: &str, action: Action) -> String {
 /// Rejects a message of `jobs`, and returns its id in `dead`.
 async fn dead_letter(node: &TestNode) -> String {
     process(node, "jobs", Action::Reject).await;
-    node.until("jobs", |queue| queue.moving == 0).await;
+    node.until("jobs", |queue| queue.counts.moving == 0).await;
     node.session.peek("dead", 0, 1).await.unwrap().messages.remove(0).0.message_id
 }
 
@@ -56,7 +56,7 @@ async fn each_id_of_a_redriven_message_finds_its_whole_history() {
         process(&node, "jobs", FAIL).await;
         let second = dead_letter(&node).await;
         node.run_redrive(Redrive { queue: "dead".to_owned(), ..Redrive::default() }).await;
-        node.until("dead", |queue| queue.moving == 0).await;
+        node.until("dead", |queue| queue.counts.moving == 0).await;
         let third = process(&node, "jobs", Action::Acknowledge).await;
         send(&node, "jobs", "order-8").await;
 
@@ -152,8 +152,8 @@ async fn the_id_of_a_deduplicated_send_leads_to_the_original() {
     assert_eq!((report.messages.len(), report.messages[0].state()), (64, MessageState::Available));
 
     let original = process(&node, "jobs", Action::Reject).await;
-    node.until("dead", |queue| queue.available == 1).await;
-    node.until("jobs", |queue| queue.moving == 0).await;
+    node.until("dead", |queue| queue.counts.available == 1).await;
+    node.until("jobs", |queue| queue.counts.moving == 0).await;
     let dead = process(&node, "dead", Action::Acknowledge).await;
     let report = find(&node.session, "once").await;
     assert_eq!(report.messages.len(), 64);
@@ -168,9 +168,9 @@ async fn a_long_retry_loop_lists_the_live_copy_and_the_newest_of_each_queue() {
     let first = send(&node, "jobs", "order-7").await;
     for _ in 0..70 {
         process(&node, "jobs", Action::Reject).await;
-        node.until("dead", |queue| queue.available == 1).await;
+        node.until("dead", |queue| queue.counts.available == 1).await;
         node.run_redrive(Redrive { queue: "dead".to_owned(), ..Redrive::default() }).await;
-        node.until("dead", |queue| queue.moving == 0).await;
+        node.until("dead", |queue| queue.counts.moving == 0).await;
     }
     let live = node.receive_one("jobs").await.message_id;
     for id in ["order-7", first.as_str()] {

@@ -114,18 +114,18 @@ async fn the_copies_from_a_deleted_topic_of_the_same_name_are_left_out() {
         NewFeed { name, topic, queue, ..NewFeed::default() }
     };
     node.session.create_topic_feed(feed("old")).await.unwrap();
-    node.until("q", |queue| queue.available == 3).await;
+    node.until("q", |queue| queue.counts.available == 3).await;
     tokio::time::sleep(std::time::Duration::from_secs(1)).await;
     node.session.delete_topic("t").await.unwrap();
     assert_eq!(queues(&find(&node.session, "t/1/0").await), ["q"]);
 
     node.create("t", 2, Overrides::default()).await;
     node.reject("q", node.receive_one("q").await.receipt, "").await;
-    node.until("dead", |queue| queue.available == 1).await;
+    node.until("dead", |queue| queue.counts.available == 1).await;
     assert_eq!(find(&node.session, "t/1/0").await.messages, []);
     node.produce("t", 1, vec![Record { headers: id_header("b"), ..record(b"") }]).await.unwrap();
     node.session.create_topic_feed(feed("new")).await.unwrap();
-    node.until("q", |queue| queue.available >= 3).await;
+    node.until("q", |queue| queue.counts.available >= 3).await;
     let report = find(&node.session, "t/1/0").await;
     assert!(!report.messages.is_empty());
     assert!(

@@ -121,7 +121,7 @@ impl Pipeline {
         let session = &self.node.session;
         let key = session.describe_key(&self.key).await.unwrap();
         Effects {
-            sent: session.describe_queue(&self.output).await.unwrap().available,
+            sent: session.describe_queue(&self.output).await.unwrap().counts.available,
             acknowledged: session.describe_queue(&self.input).await.unwrap().totals.acknowledged,
             produced: self.node.state(TOPIC, self.partition).unwrap().records(),
             offset: self.stable_offset().await.0,

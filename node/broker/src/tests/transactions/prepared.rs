@@ -159,7 +159,7 @@ async fn deleted_targets_leave_no_prepared_unit_stuck() {
             assert_eq!(decided.state, State::Complete(decision));
             pipeline.wait_until_complete().await;
             let namesake = node.session.describe_queue(&pipeline.output).await.unwrap();
-            assert_eq!(namesake.available, 0, "a new queue of the same name gets nothing");
+            assert_eq!(namesake.counts.available, 0, "a new queue of the same name gets nothing");
             let key = node.session.describe_key(&pipeline.key).await.unwrap();
             assert_eq!(key.is_some(), decision == Commit);
         }

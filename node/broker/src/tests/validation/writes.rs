@@ -25,7 +25,7 @@ use crate::transactions::unit::{Unit, UnitWrite};
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 async fn count(node: &TestNode, queue: &str) -> u64 {
-    node.session.describe_queue(queue).await.unwrap().available
+    node.session.describe_queue(queue).await.unwrap().counts.available
 }
 
 fn log_end(node: &TestNode, topic: &str) -> u64 {

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::io::{self, IsTerminal as _};
 
+use kontiki_broker::queues::counts;
 use kontiki_broker::topics::queue_settings;
 use kontiki_client::{Client, v1};
 use kontiki_state::catalog::FeatureLevel;
@@ -73,14 +74,9 @@ pub(super) async fn run(
     if is_terminal { print_settings(response.settings, all) } else { Ok(()) }
 }
 
-fn statistics(response: &v1::DescribeQueueResponse) -> [(&'static str, u64); 16] {
-    [
-        ("available", response.available),
-        ("leased", response.leased),
-        ("scheduled", response.scheduled),
-        ("moving", response.moving),
-        ("held", response.held),
-        ("kept", response.kept()),
+fn statistics(response: &v1::DescribeQueueResponse) -> Vec<(&'static str, u64)> {
+    let mut all = counts::named(&counts::from_response(response));
+    all.extend([
         ("bytes", response.bytes),
         ("sent_total", response.sent_total),
         ("delivered_total", response.delivered_total),
@@ -91,7 +87,8 @@ fn statistics(response: &v1::DescribeQueueResponse) -> [(&'static str, u64); 16]
         ("purged_total", response.purged_total),
         ("duplicates_total", response.duplicates_total),
         ("consumers", response.consumers.into()),
-    ]
+    ]);
+    all
 }
 
 fn breaker_name(state: v1::BreakerState) -> &'static str {

@@ -1,7 +1,8 @@
 //! `kontiki queue list`: prints queues and their message counts.
 
+use kontiki_broker::queues::counts::named;
 use kontiki_client::{Admin, v1};
-use serde_json::json;
+use serde_json::{Value, json};
 use v1::list_queues_response::{Counts, Queue};
 
 use crate::commands::CommandError;
@@ -10,6 +11,8 @@ use crate::commands::output;
 /// Use the largest page size that the API allows, because each page costs a query to the shard
 /// leaders.
 const PAGE_SIZE: u32 = 10_000;
+/// The position of `consumers` among the counts.
+const CONSUMERS_INDEX: usize = 4;
 
 pub(super) async fn run(admin: &Admin, prefix: String, json: bool) -> Result<(), CommandError> {
     let mut queues: Vec<Queue> = Vec::new();
@@ -25,41 +28,45 @@ pub(super) async fn run(admin: &Admin, prefix: String, json: bool) -> Result<(),
         }
     }
     if json {
-        let queues = queues.iter().map(|one| {
-            let known = |count: fn(&Counts) -> u64| one.counts.as_ref().map(count);
-            json!({
-                "queue": one.queue,
-                "queue_id": one.queue_id,
-                "available": known(|counts| counts.available),
-                "leased": known(|counts| counts.leased),
-                "scheduled": known(|counts| counts.scheduled),
-                "moving": known(|counts| counts.moving),
-                "held": known(|counts| counts.held),
-                "kept": known(|counts| counts.kept),
-                "consumers": known(|counts| counts.consumers.into()),
-            })
-        });
-        return output::json(&queues.collect());
+        return output::json(&queues.iter().map(to_json).collect());
     }
-    // Scripts read this table, so it has the last two columns only while they are needed.
-    let unused =
-        |counts: Counts| if counts.kept > 0 { 0 } else { 1 + usize::from(counts.held == 0) };
-    let unused = queues.iter().filter_map(|it| it.counts.map(unused)).min().unwrap_or(2);
-    let columns =
-        ["QUEUE", "AVAILABLE", "LEASED", "SCHEDULED", "MOVING", "CONSUMERS", "HELD", "KEPT"];
-    let columns = &columns[..columns.len() - unused];
-    let rows: Vec<_> = queues.iter().map(|it| row(it)[..columns.len()].to_vec()).collect();
-    output::table(columns, &rows)
+    let width = table_width(&queues);
+    let names = columns(&Counts::default()).into_iter().map(|(name, _)| name.to_uppercase());
+    let titles: Vec<String> = std::iter::once("QUEUE".to_owned()).chain(names).collect();
+    let titles: Vec<&str> = titles.iter().take(width).map(String::as_str).collect();
+    let rows: Vec<_> = queues.iter().map(|it| row(it)[..width].to_vec()).collect();
+    output::table(&titles, &rows)
+}
+
+/// Returns the name and value of each count, in the order of the table.
+fn columns(counts: &Counts) -> Vec<(&'static str, u64)> {
+    let mut all = named(counts);
+    all.insert(CONSUMERS_INDEX, ("consumers", counts.consumers.into()));
+    all
+}
+
+/// Returns the number of columns, including that of the names. Scripts read the table, so it ends
+/// with `CONSUMERS` unless a later count is above 0.
+fn table_width(queues: &[Queue]) -> usize {
+    let last_used = |counts: &Counts| columns(counts).iter().rposition(|(_, count)| *count > 0);
+    let used = queues.iter().filter_map(|queue| last_used(queue.counts.as_ref()?));
+    used.fold(CONSUMERS_INDEX, usize::max) + 2
+}
+
+fn to_json(queue: &Queue) -> Value {
+    let mut document = json!({ "queue": queue.queue, "queue_id": queue.queue_id });
+    for (name, count) in columns(&queue.counts.unwrap_or_default()) {
+        document[name] = json!(queue.counts.is_some().then_some(count));
+    }
+    document
 }
 
 fn row(queue: &Queue) -> Vec<String> {
-    let cells = queue.counts.map(|counts| {
-        let Counts { available, leased, scheduled, moving, consumers, held, kept, .. } = counts;
-        [available, leased, scheduled, moving, consumers.into(), held, kept]
-            .map(|count| count.to_string())
-    });
-    let cells = cells.unwrap_or_else(|| std::array::from_fn(|_| "?".to_owned()));
-    std::iter::once(queue.queue.clone()).chain(cells).collect()
+    let mut row = vec![queue.queue.clone()];
+    for (_, count) in columns(&queue.counts.unwrap_or_default()) {
+        row.push(if queue.counts.is_some() { count.to_string() } else { "?".to_owned() });
+    }
+    row
 }
 
 #[cfg(test)]
@@ -72,5 +79,14 @@ mod tests {
         assert_eq!(queue(None), ["q", "?", "?", "?", "?", "?", "?", "?"]);
         let counts = Counts { available: 3, consumers: 1, held: 2, kept: 4, ..Counts::default() };
         assert_eq!(queue(Some(counts)), ["q", "3", "0", "0", "0", "1", "2", "4"]);
+    }
+
+    #[test]
+    fn the_table_ends_with_consumers_or_the_last_count_above_0() {
+        let width = |held, kept| {
+            let counts = Some(Counts { held, kept, ..Counts::default() });
+            table_width(&[Queue::default(), Queue { counts, ..Queue::default() }])
+        };
+        assert_eq!([table_width(&[]), width(0, 0), width(1, 0), width(0, 1)], [6, 6, 7, 8]);
     }
 }

@@ -208,7 +208,7 @@ impl Channel {
         let delivery_tag = self.unacked.add(&origin, message.receipt.take(), Instant::now());
         // The message count is only a hint: failing to read it must not fail the delivery.
         let remaining =
-            session.describe_queue(&queue.native).await.map_or(0, |queue| queue.available);
+            session.describe_queue(&queue.native).await.map_or(0, |queue| queue.counts.available);
         let (view, mut frames) = (message.view(), Frames::new(self.number));
         frames.method(&method!(
             Basic,

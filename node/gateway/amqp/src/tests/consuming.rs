@@ -277,7 +277,7 @@ async fn a_new_leader_deletes_only_auto_delete_queues_that_had_a_consumer() {
     assert!(session.queue_info("consumed").is_ok(), "its consumer may reconnect");
     sleep(Duration::from_secs(60)).await;
     assert!(session.queue_info("consumed").is_err());
-    assert_eq!(session.describe_queue("polled").await.unwrap().available, 1);
+    assert_eq!(session.describe_queue("polled").await.unwrap().counts.available, 1);
 }
 
 #[tokio::test(start_paused = true)]

@@ -41,7 +41,7 @@ impl Client {
 /// Returns the number of ready messages of a queue, once all dead letters have moved.
 async fn settled_length(node: &TestNode, queue: &str) -> u64 {
     sleep(Duration::from_secs(60)).await;
-    node.session().describe_queue(queue).await.unwrap().available
+    node.session().describe_queue(queue).await.unwrap().counts.available
 }
 
 #[tokio::test(start_paused = true)]
@@ -109,7 +109,7 @@ async fn at_least_once_keeps_unroutable_dead_letters_without_delaying_others() {
             assert_eq!(settled_length(&node, key).await, kept, "{key}");
         }
         let work = node.session().describe_queue("work").await.unwrap();
-        assert_eq!((work.moving, work.totals.dropped), (0, 2 - 2 * kept));
+        assert_eq!((work.counts.moving, work.totals.dropped), (0, 2 - 2 * kept));
     }
 }
 

@@ -47,7 +47,7 @@ async fn occupy_channel(client: &mut Client) {
 async fn expect_all_dead_lettered(node: &TestNode) {
     let session = node.session();
     eventually("the queue is deleted", async || session.queue_info("work").is_err()).await;
-    let arrived = async || session.describe_queue("q").await.unwrap().available == MESSAGES;
+    let arrived = async || session.describe_queue("q").await.unwrap().counts.available == MESSAGES;
     eventually("all dead letters arrive", arrived).await;
 }
 

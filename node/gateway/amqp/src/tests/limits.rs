@@ -114,7 +114,7 @@ async fn initial_messages_are_returned_if_the_client_does_not_read() {
     tokio::time::sleep(Duration::from_secs(5)).await;
     send!(stalled, Basic, basic::Consume, queue = "limited".into());
     tokio::time::sleep(Duration::from_secs(5)).await;
-    assert_eq!(node.session().describe_queue("limited").await.unwrap().available, 3);
+    assert_eq!(node.session().describe_queue("limited").await.unwrap().counts.available, 3);
     expect_in(&node, "limited", 0..3).await;
 }
 

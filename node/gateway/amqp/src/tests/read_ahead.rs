@@ -196,7 +196,7 @@ async fn an_acknowledgement_waits_at_most_the_interval_in_all() {
             acks.push(tokio::spawn(async move {
                 // Timers and the commit take up to two more ticks.
                 sleep(Duration::from_millis(interval_ms + 2)).await;
-                (number, total - session.describe_queue("q").await.unwrap().leased)
+                (number, total - session.describe_queue("q").await.unwrap().counts.leased)
             }));
             sleep(Duration::from_millis(gap_ms)).await;
         }
@@ -216,7 +216,7 @@ async fn an_acknowledgement_is_not_deferred_with_an_interval_of_zero() {
         let tag = work(&mut worker, 0..0).await;
         send!(worker, Basic, basic::Ack, delivery_tag = tag);
         sleep(Duration::from_millis(3)).await;
-        assert_eq!(node.session().describe_queue("r").await.unwrap().leased, leased);
+        assert_eq!(node.session().describe_queue("r").await.unwrap().counts.leased, leased);
     }
 }
 

@@ -53,7 +53,7 @@ async fn acknowledging(node: &TestNode) -> Client {
 /// Returns the number of a queue's messages, including unacknowledged ones.
 async fn count(node: &TestNode, queue: &str) -> u64 {
     let queue = node.session().describe_queue(queue).await.unwrap();
-    queue.available + queue.leased
+    queue.counts.available + queue.counts.leased
 }
 
 async fn alter(node: &TestNode, queue: &str, name: &str, value: &str) {

@@ -274,7 +274,7 @@ impl VirtualHost {
             (size.records, 0)
         } else {
             let described = self.session.describe_queue(&queue.native).await?;
-            (described.available, described.consumers)
+            (described.counts.available, described.counts.consumers)
         };
         Ok((u32::try_from(messages).unwrap_or(u32::MAX), consumers))
     }

@@ -89,16 +89,12 @@ struct Topics {
     flow: Option<Rates>,
 }
 
-#[derive(Default, Serialize)]
+#[derive(Serialize)]
 struct Queues {
     count: usize,
     flow: Option<Rates>,
-    /// Total number of available messages; null if no queue has statistics.
-    available: Option<u64>,
-    leased: Option<u64>,
-    scheduled: Option<u64>,
-    moving: Option<u64>,
-    held: Option<u64>,
+    #[serde(flatten)]
+    messages: queues::Messages,
     /// All messages in dead-letter queues, and those that are stuck on their way to one.
     dead_letters: Option<u64>,
 }
@@ -146,26 +142,18 @@ async fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
 }
 
 fn available_count(queue: &QueueActivity) -> u64 {
-    queue.stats.map_or(0, |content| content.available)
+    queue.stats.map_or(0, |content| content.counts.available)
 }
 
 fn queue_totals(activity: &VisibleActivity) -> Queues {
-    let mut all = Queues { flow: sum(activity.queues().map(|it| it.flow)), ..Queues::default() };
-    for queue in activity.queues() {
-        all.count += 1;
-        let Some(content) = &queue.stats else { continue };
-        for (sum, more) in [
-            (&mut all.available, content.available),
-            (&mut all.leased, content.leased),
-            (&mut all.scheduled, content.scheduled),
-            (&mut all.moving, content.moving),
-            (&mut all.held, content.held),
-            (&mut all.dead_letters, queue.dead_letters().unwrap_or(0)),
-        ] {
-            *sum = Some(sum.unwrap_or(0) + more);
-        }
+    let counts: Vec<_> = activity.queues().filter_map(|it| Some(it.stats?.counts)).collect();
+    let dead_letters = activity.queues().filter_map(QueueActivity::dead_letters);
+    Queues {
+        count: activity.queues().count(),
+        flow: sum(activity.queues().map(|it| it.flow)),
+        messages: queues::Messages::sum(&counts),
+        dead_letters: dead_letters.reduce(|a, b| a + b),
     }
-    all
 }
 
 fn cluster(description: &ClusterDescription, request: &ViewRequest<'_>) -> Cluster {

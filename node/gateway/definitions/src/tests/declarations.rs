@@ -161,7 +161,7 @@ async fn send_five(node: &TestNode) {
 
 async fn available_later(node: &TestNode) -> Option<u64> {
     tokio::time::sleep(Duration::from_secs(20)).await;
-    node.session().describe_queue("q").await.ok().map(|it| it.available)
+    node.session().describe_queue("q").await.ok().map(|it| it.counts.available)
 }
 
 #[tokio::test(start_paused = true)]

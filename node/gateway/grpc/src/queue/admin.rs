@@ -1,7 +1,8 @@
 //! Queue administration: create, alter, list and describe. Settings are passed as strings, which
 //! the broker parses.
 
-use kontiki_broker::queues::{BreakerState, Counts, Create, Description, List, QueueListing};
+use kontiki_broker::queues::counts::to_response;
+use kontiki_broker::queues::{BreakerState, Create, List, QueueListing};
 use kontiki_broker::{Error, FeatureLevel};
 use kontiki_proto::v1;
 use kontiki_proto::v1::list_queues_response as wire;
@@ -36,43 +37,18 @@ pub(super) async fn describe_queue(
 ) -> Result<v1::DescribeQueueResponse, Error> {
     let queue = request.queue;
     fields::non_empty("queue", &queue)?;
-    let Description {
-        queue_id,
-        settings,
-        settings_version,
-        created_ms,
-        available,
-        leased,
-        scheduled,
-        moving,
-        held,
-        kept,
-        bytes,
-        oldest_ms,
-        totals,
-        consumers,
-        active_consumer,
-        breaker,
-        trend: _,
-        message_bytes: _,
-        counted_messages,
-        counted_bytes,
-    } = service.session.describe_queue(&queue).await?;
+    let described = service.session.describe_queue(&queue).await?;
+    let (counts, totals) = (described.counts, described.totals);
     Ok(v1::DescribeQueueResponse {
         owner: service.owner(&queue, true),
         queue,
-        queue_id,
-        settings: settings.into_iter().collect(),
-        settings_version,
-        created_ms,
-        available,
-        leased,
-        scheduled,
-        moving,
-        held,
-        kept: service.session.has_feature_level(FeatureLevel::KEPT_MESSAGES).then_some(kept),
-        bytes,
-        oldest_ms: oldest_ms.unwrap_or(0),
+        queue_id: described.queue_id,
+        settings: described.settings.into_iter().collect(),
+        settings_version: described.settings_version,
+        created_ms: described.created_ms,
+        kept: service.session.has_feature_level(FeatureLevel::KEPT_MESSAGES).then_some(counts.kept),
+        bytes: described.bytes,
+        oldest_ms: described.oldest_ms.unwrap_or(0),
         sent_total: totals.sent,
         delivered_total: totals.delivered,
         acknowledged_total: totals.acknowledged,
@@ -81,17 +57,17 @@ pub(super) async fn describe_queue(
         moved_total: totals.moved,
         purged_total: totals.purged,
         duplicates_total: totals.duplicates,
-        counted_messages,
-        counted_bytes,
-        consumers,
-        active_consumer: active_consumer.unwrap_or_default(),
-        breaker: match breaker {
+        counted_messages: described.counted_messages,
+        counted_bytes: described.counted_bytes,
+        active_consumer: described.active_consumer.unwrap_or_default(),
+        breaker: match described.breaker {
             BreakerState::Off => v1::BreakerState::Unspecified,
             BreakerState::Closed => v1::BreakerState::Closed,
             BreakerState::Open => v1::BreakerState::Open,
             BreakerState::HalfOpen => v1::BreakerState::HalfOpen,
         }
         .into(),
+        ..to_response(counts)
     })
 }
 
@@ -101,13 +77,9 @@ pub(super) async fn list_queues(
 ) -> Result<v1::ListQueuesResponse, Error> {
     let v1::ListQueuesRequest { prefix, after, limit, counts } = request;
     let (queues, more) = service.session.list_queues(List { prefix, after, limit, counts }).await?;
-    let counts = |counts: Counts| {
-        let Counts { available, leased, scheduled, moving, held, kept, consumers } = counts;
-        wire::Counts { available, leased, scheduled, moving, held, kept, consumers }
-    };
     let queues = queues.into_iter().map(|listed| {
-        let QueueListing { queue, queue_id, counts: known, trend: _, message_bytes: _ } = listed;
-        wire::Queue { queue, queue_id, counts: known.map(counts) }
+        let QueueListing { queue, queue_id, counts, .. } = listed;
+        wire::Queue { queue, queue_id, counts }
     });
     let (queues, truncated) = size::page(queues.collect(), service.options.answer_bytes_max);
     Ok(v1::ListQueuesResponse { queues, more: more || truncated })

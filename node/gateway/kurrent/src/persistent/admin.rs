@@ -165,7 +165,7 @@ impl Admin {
             return Ok(false);
         }
         let queue = self.session.describe_queue(&subscription.queue).await?;
-        let has_parked = queue.totals.moved + queue.moving > 0;
+        let has_parked = queue.totals.moved + queue.counts.moving > 0;
         // It also acknowledges the events that pass a projection's filter but have no link.
         if let Some(projection) = key.projection()
             && !has_parked
@@ -198,7 +198,7 @@ impl Admin {
         // An event that a replay moves into the old queue after it is examined would be lost.
         let replays = self.session.redrives(parked).await.map_err(status)?;
         let is_replaying = replays.iter().any(|replay| replay.status.is_active())
-            || self.session.describe_queue(parked).await.map_err(status)?.moving > 0;
+            || self.session.describe_queue(parked).await.map_err(status)?.counts.moving > 0;
         if is_replaying {
             return Err(Status::failed_precondition(
                 "parked events are being replayed: consume them before changing the subscription's \
@@ -236,7 +236,7 @@ impl Admin {
             let mut replays = session.redrives(parked).await?;
             replays.retain(|replay| replay.target.as_ref() == Some(&old.queue));
             let is_replaying = replays.iter().any(|replay| replay.status.is_active())
-                || (!replays.is_empty() && session.describe_queue(parked).await?.moving > 0);
+                || (!replays.is_empty() && session.describe_queue(parked).await?.counts.moving > 0);
             // The parked queue is first, so that an event that moves meanwhile is found in one.
             if is_replaying {
                 oldest = oldest.min(offsets::oldest(session, &self.store, parked, true).await?);

@@ -27,13 +27,14 @@ async fn add_counts(
     let queue = session.describe_queue(&subscription.queue).await?;
     let parked = session.describe_queue(&subscription.definition.parked).await?;
     let small = |count: u64| i32::try_from(count).unwrap_or(i32::MAX);
-    info.connections = vec![Connection::default(); queue.consumers as usize];
+    info.connections = vec![Connection::default(); queue.counts.consumers as usize];
     info.delivered_total = queue.totals.delivered.cast_signed();
-    info.waiting = small(queue.available + queue.scheduled);
-    info.in_flight = small(queue.leased);
+    info.waiting = small(queue.counts.available + queue.counts.scheduled);
+    info.in_flight = small(queue.counts.leased);
     info.outstanding = info.in_flight;
     // Replayed events count until the subscription has room for them.
-    info.parked = (parked.available + parked.leased + parked.moving).cast_signed();
+    info.parked =
+        (parked.counts.available + parked.counts.leased + parked.counts.moving).cast_signed();
     Ok(())
 }
 

@@ -38,7 +38,7 @@ impl Member {
             self.attach().await.map_err(|error| self.status(error))?;
             match self.session.describe_queue(&self.subscription.queue).await {
                 Ok(queue) => {
-                    let count = i32::try_from(queue.consumers).unwrap_or(i32::MAX);
+                    let count = i32::try_from(queue.counts.consumers).unwrap_or(i32::MAX);
                     if limit == 0 || count <= limit {
                         return Ok(count);
                     }

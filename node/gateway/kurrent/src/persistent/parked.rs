@@ -95,7 +95,7 @@ impl<'a> Parked<'a> {
         let count = queue.totals.sent + queue.totals.duplicates;
         let status = if count == 0 {
             StreamStatus::NotFound
-        } else if deleted == Some(count) && queue.available == 0 {
+        } else if deleted == Some(count) && queue.counts.available == 0 {
             StreamStatus::Deleted
         } else {
             StreamStatus::Exists

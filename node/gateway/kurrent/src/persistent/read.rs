@@ -232,7 +232,7 @@ impl<'a> Reader<'a> {
         }
         let Member { session, subscription, .. } = self.member;
         let described = session.describe_queue(&subscription.queue).await;
-        self.credit.backlog = described.map_or(0, |queue| queue.available);
+        self.credit.backlog = described.map_or(0, |queue| queue.counts.available);
         if self.credit.backlog == 0 {
             self.consumer.settle(self.credit.release(true));
         }

@@ -41,7 +41,7 @@ async fn wait_for_parking(session: &Session, subscription: &Subscription) -> Res
     while started.elapsed() < TRANSFER_WAIT {
         let may_be_nacked = started.elapsed() < NACK_WAIT;
         let queue = session.describe_queue(&subscription.queue).await?;
-        if queue.moving == 0 && (queue.leased == 0 || !may_be_nacked) {
+        if queue.counts.moving == 0 && (queue.counts.leased == 0 || !may_be_nacked) {
             let replays = session.redrives(&subscription.definition.parked).await?;
             if !replays.iter().any(|replay| replay.status.is_active()) {
                 break;

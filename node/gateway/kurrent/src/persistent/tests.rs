@@ -297,7 +297,8 @@ async fn hidden_events_leave_the_queues_without_a_consumer() {
     it.wait_for(1, 0).await;
     it.session.delete_topic(STORE).await.unwrap();
     let found = subscription::find(&it.session, STORE, &it.key).await.unwrap();
-    let is_empty = async || it.session.describe_queue(&found.queue).await.unwrap().available == 0;
+    let is_empty =
+        async || it.session.describe_queue(&found.queue).await.unwrap().counts.available == 0;
     Box::pin(eventually("the copies of a deleted store are removed", is_empty)).await;
 }
 

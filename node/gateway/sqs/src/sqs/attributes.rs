@@ -129,7 +129,8 @@ pub(super) async fn get(
     // Only the message counts require a request to the queue's leader.
     if COUNTS.into_iter().any(is_requested) {
         let now = queue.session.describe_queue(&queue.info.name).await?;
-        let counts = [now.available, now.leased, now.scheduled].map(|it| Some(it.to_string()));
+        let counts = [now.counts.available, now.counts.leased, now.counts.scheduled]
+            .map(|it| Some(it.to_string()));
         all.extend(COUNTS.into_iter().zip(counts));
     }
     let requested = all.into_iter().filter(|(name, _)| is_requested(name));

@@ -244,7 +244,8 @@ async fn a_move_task_returns_nothing_to_a_queue_whose_policy_denies_sending() {
         node.session().create_queue(create).await.unwrap();
     }
     assert_eq!(root.send().await, OK);
-    wait_until(async || node.session().describe_queue("dead").await.unwrap().available == 1).await;
+    wait_until(async || node.session().describe_queue("dead").await.unwrap().counts.available == 1)
+        .await;
     root.set_policy("Deny", "user/bob", "sqs:SendMessage").await;
     let task = json!({"SourceArn": "arn:aws:sqs:us-east-1:000000000000:dead"});
     assert_eq!(bob.call("StartMessageMoveTask", task.clone()).await, DENIED);

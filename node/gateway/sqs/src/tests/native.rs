@@ -113,7 +113,8 @@ fn the_attributes_of_a_feed_do_not_displace_those_of_the_record() {
 async fn a_long_poll_is_canceled_when_its_connection_closes() {
     let (node, body) = (TestNode::start(Options::default()).await, r#"{"WaitTimeSeconds":20}"#);
     let mut poll = node.send_request(&post("ReceiveMessage", body.len()), body).await;
-    wait_until(async || node.session().describe_queue("jobs").await.unwrap().consumers == 1).await;
+    wait_until(async || node.session().describe_queue("jobs").await.unwrap().counts.consumers == 1)
+        .await;
     poll.shutdown().await.unwrap();
     assert_eq!(poll.read(&mut [0]).await.unwrap(), 0, "closed without a response");
     node.call("SendMessage", json!({"MessageBody": "next"})).await.json();

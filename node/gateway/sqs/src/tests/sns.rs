@@ -76,7 +76,7 @@ impl TestNode {
             let settle = Settle { receipt: message.receipt, action, cause: None };
             session.settle(queue, vec![settle]).await.unwrap();
         }
-        assert_eq!(session.describe_queue(queue).await.unwrap().available, 0);
+        assert_eq!(session.describe_queue(queue).await.unwrap().counts.available, 0);
         bodies
     }
 

@@ -14,7 +14,7 @@ async fn validating_node() -> TestNode {
 }
 
 async fn count(node: &TestNode, queue: &str) -> u64 {
-    node.session().describe_queue(queue).await.unwrap().available
+    node.session().describe_queue(queue).await.unwrap().counts.available
 }
 
 #[tokio::test]

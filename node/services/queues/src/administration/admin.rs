@@ -14,6 +14,7 @@ use kontiki_topics::{adoption, queue_settings as settings};
 
 use crate::administration::list::MessageBytes;
 use crate::consumers::BreakerState;
+use crate::counts::{Counts, from_peer};
 use crate::lookup::{queue_error, unexpected_reply, unknown_queue};
 use crate::state::Queues;
 use crate::statistics::trend::Trend;
@@ -76,26 +77,14 @@ pub struct Description {
     pub settings_version: u64,
     /// Creation time, in milliseconds since 1970.
     pub created_ms: i64,
-    /// Messages that can be received now.
-    pub available: u64,
-    /// Messages leased to consumers.
-    pub leased: u64,
-    /// Messages scheduled for later delivery.
-    pub scheduled: u64,
-    /// Messages being transferred to another queue.
-    pub moving: u64,
-    /// Expired messages that a grace period keeps. They are in no other count.
-    pub held: u64,
-    /// Dead letters that have no target. They are in no other count.
-    pub kept: u64,
+    /// The numbers of messages and consumers.
+    pub counts: Counts,
     /// Bytes of the stored batches.
     pub bytes: u64,
     /// When the oldest message was stored, in milliseconds since 1970, if there is one.
     pub oldest_ms: Option<i64>,
     /// Message counters since the queue was created.
     pub totals: Totals,
-    /// Consumers known to the leader: those with a pending or recent receive.
-    pub consumers: u32,
     /// The only consumer that gets messages (`single_active_consumer` or `exclusive`).
     pub active_consumer: Option<String>,
     /// State of the circuit breaker.
@@ -258,7 +247,7 @@ impl Queues {
             breaker = BreakerState::Closed;
         }
         Ok(Description {
-            consumers: counts.consumers.count,
+            counts: from_peer(&counts),
             active_consumer: counts.consumers.active,
             breaker,
             trend,
@@ -269,12 +258,6 @@ impl Queues {
             settings: settings::show_all(&topic.settings(), &queue),
             settings_version: topic.settings_version,
             created_ms: topic.created_ms,
-            available: counts.available,
-            leased: counts.leased,
-            scheduled: counts.scheduled,
-            moving: counts.moving,
-            held: counts.held.unwrap_or(0),
-            kept: counts.kept.unwrap_or(0),
             bytes: counts.bytes,
             oldest_ms: (counts.oldest_ms > 0).then_some(counts.oldest_ms),
             totals: Totals {

@@ -11,6 +11,7 @@ use kontiki_state::catalog::{PartitionPlacement, Topic};
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::time::Instant;
 
+use crate::counts::{Counts, from_peer};
 use crate::state::Queues;
 use crate::statistics::trend::Trend;
 
@@ -65,25 +66,6 @@ impl MessageBytes {
     }
 }
 
-/// The message and consumer counts of a queue.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Counts {
-    /// Messages that can be received now.
-    pub available: u64,
-    /// Messages leased to consumers.
-    pub leased: u64,
-    /// Messages scheduled for later delivery.
-    pub scheduled: u64,
-    /// Messages being moved to another queue, for example by dead-lettering.
-    pub moving: u64,
-    /// Expired messages that a grace period keeps. They are in no other count.
-    pub held: u64,
-    /// Dead letters that have no target. They are in no other count.
-    pub kept: u64,
-    /// Consumers known to the leader.
-    pub consumers: u32,
-}
-
 impl Queues {
     /// Returns a page of queues in name order, and whether more follow.
     ///
@@ -125,7 +107,7 @@ impl Queues {
             let counts = placement.and_then(|placement| known.remove(&placement.partition));
             queue.trend = counts.as_ref().map(Trend::of);
             queue.message_bytes = counts.as_ref().map(MessageBytes::of);
-            queue.counts = counts.map(to_counts);
+            queue.counts = counts.as_ref().map(from_peer);
         }
         queues
     }
@@ -170,10 +152,4 @@ fn listed(topic: &Topic) -> Option<(QueueListing, Option<PartitionPlacement>)> {
     let (queue, queue_id) = (topic.name.clone(), topic.topic.0);
     let listed = QueueListing { queue, queue_id, counts: None, trend: None, message_bytes: None };
     Some((listed, topic.partitions.first().copied()))
-}
-
-fn to_counts(counts: QueueCounts) -> Counts {
-    let QueueCounts { available, leased, scheduled, moving, held, kept, consumers, .. } = counts;
-    let (held, kept) = (held.unwrap_or(0), kept.unwrap_or(0));
-    Counts { available, leased, scheduled, moving, held, kept, consumers: consumers.count }
 }

@@ -22,6 +22,7 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use tokio::time::Instant;
 
 use crate::consumers::leader;
+use crate::counts::{Counts, MESSAGE_COUNTS, measure};
 use crate::state::Queues;
 use crate::statistics::metrics::Uncopied;
 
@@ -33,15 +34,9 @@ const PAGE: usize = 1_000;
 /// The gauge values of one queue.
 struct QueueSample {
     queue: String,
-    available: u64,
-    leased: u64,
-    scheduled: u64,
-    moving: u64,
-    held: u64,
-    kept: u64,
+    counts: Counts,
     parked: u64,
     oldest_seconds: u64,
-    consumers: u64,
     breaker: u64,
     age_seconds: u64,
     totals: Totals,
@@ -49,17 +44,8 @@ struct QueueSample {
 
 type Column = (&'static str, &'static str, fn(&QueueSample) -> u64);
 
-const COLUMNS: [Column; 11] = [
-    ("broker_queue_available", "Messages available for delivery, by queue", |one| one.available),
-    ("broker_queue_leased", "Messages leased to consumers, by queue", |one| one.leased),
-    ("broker_queue_scheduled", "Scheduled messages, by queue", |one| one.scheduled),
-    (
-        "broker_queue_moving",
-        "Dead letters and redriven messages that have not reached their target, by source queue",
-        |one| one.moving,
-    ),
-    ("broker_queue_held", "Expired messages that a grace period keeps, by queue", |one| one.held),
-    ("broker_queue_kept", "Dead letters that have no target, by queue", |one| one.kept),
+/// The gauges that follow those of [`MESSAGE_COUNTS`].
+const COLUMNS: [Column; 5] = [
     (
         "broker_queue_parked",
         "Moving messages whose target is missing, full or unavailable, by source queue",
@@ -71,7 +57,7 @@ const COLUMNS: [Column; 11] = [
         |one| one.oldest_seconds,
     ),
     ("broker_queue_consumers", "Consumers registered with the leader, by queue", |one| {
-        one.consumers
+        one.counts.consumers.into()
     }),
     (
         "broker_queue_breaker",
@@ -198,18 +184,13 @@ impl Gauges {
             let since_ms = oldest.iter().map(|batch| batch.row.append_time).chain(since_ms).min();
             let oldest_ms = since_ms.map_or(0, |since_ms| shard.time_ms() - since_ms);
             let known = leader::stats(queues, shard, *queue, state.consumers);
-            let counts = state.counts();
+            let mut counts = Counts { consumers: known.consumers, ..measure(&state) };
+            counts.available += waiting;
             Some(QueueSample {
                 queue: name,
-                available: counts.available + waiting,
-                leased: counts.leased,
-                scheduled: counts.scheduled,
-                moving: counts.moving,
-                held: state.grace.held,
-                kept: state.kept.messages,
+                counts,
                 parked: state.parked,
                 oldest_seconds: u64::try_from(oldest_ms / 1_000).unwrap_or(0),
-                consumers: known.consumers.into(),
                 breaker: known.breaker.number().into(),
                 age_seconds: u64::try_from((shard.time_ms() - created_ms) / 1_000).unwrap_or(0),
                 totals: state.totals,
@@ -317,6 +298,14 @@ fn keep_top(lengths: &mut HashMap<PartitionId, (ShardId, Rank)>, limit: usize) {
 impl Collector for Gauges {
     fn encode(&self, mut encoder: DescriptorEncoder) -> Result<(), fmt::Error> {
         let samples = self.queues.upgrade().map(|queues| self.samples(&queues)).unwrap_or_default();
+        for count in MESSAGE_COUNTS {
+            let (name, help, value) = (count.metric, count.help, count.value);
+            let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
+            for one in &samples {
+                let labels = [("queue", one.queue.as_str())];
+                ConstGauge::new(value(&one.counts)).encode(family.encode_family(&labels)?)?;
+            }
+        }
         for (name, help, value) in COLUMNS {
             let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
             for one in &samples {

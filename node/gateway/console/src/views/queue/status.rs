@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use kontiki_broker::access::Kind;
 use kontiki_broker::exchanges::{BindingQuery, BindingTarget};
-use kontiki_broker::queues::{Description, QueueSettings};
+use kontiki_broker::queues::{Description, QueueSettings, counts};
 use kontiki_broker::topics::{queue_settings, settings as topic_settings};
 use kontiki_broker::{Error, FeatureLevel, Operation};
 use kontiki_definitions::Owned;
@@ -81,18 +81,12 @@ pub(super) async fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
 
 fn stats(queue: &Description, now_ms: i64) -> Value {
     let totals = &queue.totals;
-    json!({
-        "available": queue.available,
-        "leased": queue.leased,
-        "scheduled": queue.scheduled,
-        "moving": queue.moving,
-        "held": queue.held,
-        "kept": queue.kept,
+    let mut stats = json!({
         "bytes": queue.bytes,
         "counted_messages": queue.counted_messages,
         "counted_bytes": queue.counted_bytes,
         "oldest_s": queue.oldest_ms.map(|oldest_ms| seconds(oldest_ms, now_ms)),
-        "consumers": queue.consumers,
+        "consumers": queue.counts.consumers,
         "active_consumer": queue.active_consumer,
         "created_ms": queue.created_ms,
         "sent": totals.sent,
@@ -103,7 +97,11 @@ fn stats(queue: &Description, now_ms: i64) -> Value {
         "dropped": totals.dropped,
         "purged": totals.purged,
         "processing_ms": totals.processing_ms.checked_div(totals.timed),
-    })
+    });
+    for (name, count) in counts::named(&queue.counts) {
+        stats[name] = count.into();
+    }
+    stats
 }
 
 fn mark_defaults(settings: BTreeMap<String, String>) -> Result<Vec<Setting>, Error> {

@@ -100,7 +100,8 @@ async fn an_event_that_is_replayed_into_a_replaced_queue_is_not_lost() {
         let receive = Receive { queue, max: 1, wait_ms: 10_000, ..Receive::default() };
         Box::pin(session.receive(receive)).await.unwrap().pop().expect("an event arrives")
     };
-    let has_event = async |queue: &str| session.describe_queue(queue).await.unwrap().available == 1;
+    let has_event =
+        async |queue: &str| session.describe_queue(queue).await.unwrap().counts.available == 1;
     let old = subscription::find(&session, STORE, &key()).await.unwrap();
     let (target, parked) = (old.queue.clone(), old.definition.parked.clone());
     let receipt = receive(&target).await.receipt;

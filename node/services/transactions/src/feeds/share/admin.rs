@@ -362,13 +362,14 @@ impl Feeds {
             let (end, waiting, oldest_ms) = (end.max(position), lag.records, lag.oldest_ms);
             return Ok(Progress { topic, at, start: position, end, waiting, oldest_ms });
         }
-        let (first, counts) =
+        let (first, described) =
             tokio::try_join!(self.queues.peek(&queue, 0, 1), self.queues.describe_queue(&queue))?;
         let first = first.messages.first();
         let first = first.and_then(|(it, _)| records::offset_of(it, &topic, at.partition));
         let start = first.unwrap_or(position);
+        let counts = described.counts;
         let waiting = lag.records + counts.available + counts.leased + counts.scheduled;
-        let oldest_ms = counts.oldest_ms.into_iter().chain(lag.oldest_ms).min();
+        let oldest_ms = described.oldest_ms.into_iter().chain(lag.oldest_ms).min();
         Ok(Progress { topic, at, start, end: end.max(start), waiting, oldest_ms })
     }
 }
