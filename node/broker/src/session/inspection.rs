@@ -1,7 +1,8 @@
 //! Searching, summarizing and deleting the messages of a queue.
 
 use kontiki_access::Kind;
-use kontiki_queues::inspection::{self, Deleted, QueueScan, ScanPage, SummaryPage};
+use kontiki_proto::v1::DeleteMessagesResponse;
+use kontiki_queues::inspection::{self, QueueScan, ScanPage, SummaryPage};
 use kontiki_shards::{Error, boxed};
 
 use crate::counters::Verb;
@@ -33,7 +34,7 @@ impl Session {
         let mut page = call.finish(step.await)?;
         for group in &mut page.groups {
             if self.caller.redact_name(Kind::Queue, &mut group.origin) {
-                group.disable_filter();
+                inspection::disable_filter(group);
             }
         }
         Ok(page)
@@ -45,12 +46,16 @@ impl Session {
     /// The queue does not exist, an id is malformed, the number of ids is out of range, or the
     /// leader does not respond in time.
     #[boxed]
-    pub async fn delete_messages(&self, queue: &str, ids: Vec<String>) -> Result<Deleted, Error> {
+    pub async fn delete_messages(
+        &self,
+        queue: &str,
+        ids: Vec<String>,
+    ) -> Result<DeleteMessagesResponse, Error> {
         let detail = || format!("ids={}", ids.len());
         let mut call = self.caller.start_with(Verb::DeleteMessages, queue, detail)?;
         let (node, queues) = (&self.services.node, &self.services.queues);
         let result = inspection::delete(node, queues, queue, &ids).await;
-        if let Ok(Deleted { deleted, .. }) = &result {
+        if let Ok(DeleteMessagesResponse { deleted, .. }) = &result {
             call.set_detail(&format!("ids={} deleted={deleted}", ids.len()));
         }
         call.finish(result)

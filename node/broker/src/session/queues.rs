@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_access::{Kind, Principal, Right};
+use kontiki_proto::v1::ListQueuesRequest;
 use kontiki_queues::requests::{Reply, ReplyMessage, Request};
 use kontiki_queues::{
-    Attachment, Create, Departure, Description, List, Message, PeekPage, QueueInfo, QueueListing,
+    Attachment, Create, Departure, Description, Message, PeekPage, QueueInfo, QueueListing,
     QueueSettings, Receive, Redrive, RedriveHandle, Send, SendOutcome, Settle, SettlementResult,
     Status, Task,
 };
@@ -229,7 +230,10 @@ impl Session {
     /// # Errors
     /// The limit is out of range, or the node has no catalog yet.
     #[boxed]
-    pub async fn list_queues(&self, list: List) -> Result<(Vec<QueueListing>, bool), Error> {
+    pub async fn list_queues(
+        &self,
+        list: ListQueuesRequest,
+    ) -> Result<(Vec<QueueListing>, bool), Error> {
         let call = self.caller.start(Verb::ListQueues, "")?;
         let visible = self.caller.visible(Right::Describe, &[Kind::Queue]);
         let result = self.services.queues.list_queues(list, &visible).await;

@@ -3,8 +3,9 @@
 use bytes::Bytes;
 
 use super::node::{TestNode, node};
-use crate::inspection::{Deleted, GROUPS_MAX, IDS_MAX, QueueScan};
+use crate::inspection::{GROUPS_MAX, IDS_MAX, QueueScan};
 use crate::queues::{Action, DeliveryState, Language, NewMessage, Redrive, Settle, offset_of};
+use crate::v1::DeleteMessagesResponse;
 use crate::{Code, Listener, Protocol, testing};
 
 fn numbered(numbers: std::ops::Range<u32>) -> Vec<NewMessage> {
@@ -165,7 +166,7 @@ async fn only_ids_of_this_queue_and_era_delete_messages() {
     named.push(format!("{}ffff", current[2]));
     for deleted in [1, 0] {
         let outcome = node.session.delete_messages("dead", named.clone()).await;
-        assert_eq!(outcome, Ok(Deleted { deleted, skipped: 7 - deleted }));
+        assert_eq!(outcome, Ok(DeleteMessagesResponse { deleted, skipped: 7 - deleted }));
     }
     let malformed = vec![current[0].clone(), "order-7".to_owned()];
     for invalid in [malformed, Vec::new(), vec![current[0].clone(); IDS_MAX + 1]] {

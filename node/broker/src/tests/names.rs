@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use kontiki_state::settings::Overrides;
 
 use super::node::node;
-use crate::queues::{Counts, List, NewMessage, QueueListing};
+use crate::queues::{Counts, NewMessage, QueueListing};
+use crate::v1::ListQueuesRequest;
 use crate::{Code, Kind};
 
 #[tokio::test(start_paused = true)]
@@ -61,7 +62,7 @@ async fn listing_queues_returns_message_counts_by_state() {
     let delayed = NewMessage { delay_ms: Some(60_000), ..NewMessage::default() };
     node.send("b", vec![NewMessage::default(), NewMessage::default(), delayed]).await;
     node.receive("b", 1, 10_000).await;
-    let list = List { limit: 2, counts: true, ..List::default() };
+    let list = ListQueuesRequest { limit: 2, counts: true, ..ListQueuesRequest::default() };
     let (queues, more) = node.session.list_queues(list.clone()).await.expect("list succeeds");
     let known =
         |listed: &QueueListing| (listed.queue.clone(), listed.counts.expect("the leader is local"));
@@ -69,7 +70,7 @@ async fn listing_queues_returns_message_counts_by_state() {
         Counts { available: 1, leased: 1, scheduled: 1, consumers: 1, ..Counts::default() };
     let expected = [("a".to_owned(), Counts::default()), ("b".to_owned(), counts)];
     assert_eq!((queues.iter().map(known).collect::<Vec<_>>(), more), (expected.to_vec(), true));
-    let rest = List { after: "b".to_owned(), counts: false, ..list };
+    let rest = ListQueuesRequest { after: "b".to_owned(), counts: false, ..list };
     let (queues, more) = node.session.list_queues(rest).await.expect("list succeeds");
     assert_eq!((queues.len(), queues[0].counts, more), (1, None, false));
 }

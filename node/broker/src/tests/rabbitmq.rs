@@ -7,7 +7,8 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use super::node::node;
-use crate::queues::{List, NewMessage, Series};
+use crate::queues::{NewMessage, Series};
+use crate::v1::ListQueuesRequest;
 use crate::{Component, Parameter, ParameterKey};
 
 #[tokio::test(start_paused = true)]
@@ -29,7 +30,7 @@ async fn the_first_request_has_rates_and_they_end_with_the_traffic() {
     for _ in 0..70 {
         advance(100).await;
     }
-    let list = List { counts: true, ..List::default() };
+    let list = ListQueuesRequest { counts: true, ..ListQueuesRequest::default() };
     let trend = node.session.list_queues(list).await.unwrap().0.remove(0).trend.unwrap();
     assert_eq!((trend.current(Series::Sent), trend.rate(Series::Sent)), (200, 0.0));
 }

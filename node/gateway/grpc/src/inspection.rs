@@ -1,7 +1,7 @@
 //! `kontiki.v1.Inspection`.
 
 use kontiki_broker::Error;
-use kontiki_broker::inspection::{MessageGroup, QueueScan, ScanPage};
+use kontiki_broker::inspection::{QueueScan, ScanPage};
 use kontiki_broker::queues::PeekPage;
 use kontiki_proto::v1;
 use kontiki_proto::v1::inspection_server::Inspection;
@@ -42,7 +42,7 @@ async fn summarize_queue(
     let scan = QueueScan { queue, from: start, filter, ..QueueScan::default() };
     let page = service.session.summarize_queue(scan).await?;
     Ok(v1::SummarizeQueueResponse {
-        groups: page.groups.into_iter().map(group_to_wire).collect(),
+        groups: page.groups,
         scanned: page.scanned,
         filter_errors: page.filter_errors,
         next: page.next.unwrap_or(0),
@@ -56,8 +56,7 @@ async fn delete_messages(
 ) -> Result<v1::DeleteMessagesResponse, Error> {
     let v1::DeleteMessagesRequest { queue, message_ids, .. } = request;
     fields::non_empty("queue", &queue)?;
-    let outcome = service.session.delete_messages(&queue, message_ids).await?;
-    Ok(v1::DeleteMessagesResponse { deleted: outcome.deleted, skipped: outcome.skipped })
+    service.session.delete_messages(&queue, message_ids).await
 }
 
 fn parse_scan(request: v1::ScanQueueRequest) -> Result<QueueScan, Error> {
@@ -65,15 +64,4 @@ fn parse_scan(request: v1::ScanQueueRequest) -> Result<QueueScan, Error> {
     fields::non_empty("queue", &queue)?;
     let filter_kind = Some(parse_filter_kind(filter_kind)?);
     Ok(QueueScan { queue, from: start, filter, filter_kind, max: parse_peek_count(max_messages) })
-}
-
-fn group_to_wire(group: MessageGroup) -> v1::MessageGroup {
-    v1::MessageGroup {
-        reason: group.reason,
-        origin: group.origin,
-        count: group.count,
-        oldest_ms: group.oldest_ms,
-        newest_ms: group.newest_ms,
-        filter: group.filter,
-    }
 }

@@ -16,7 +16,7 @@ mod scan;
 mod scanner;
 mod summary;
 
-pub use self::delete::{Deleted, IDS_MAX, delete};
+pub use self::delete::{IDS_MAX, delete};
 pub use self::scan::{ScanPage, scan};
 pub use self::scanner::QueueScan;
-pub use self::summary::{GROUPS_MAX, MessageGroup, SummaryPage, summarize};
+pub use self::summary::{GROUPS_MAX, SummaryPage, disable_filter, summarize};

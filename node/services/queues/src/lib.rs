@@ -45,7 +45,7 @@ pub use kontiki_state::queue::{
 pub use self::administration::admin::{Create, Description, Totals, check_settings};
 pub use self::administration::cleanup::CONSUMED_LABEL;
 pub use self::administration::info::QueueInfo;
-pub use self::administration::list::{List, MessageBytes, QueueListing};
+pub use self::administration::list::{MessageBytes, QueueListing};
 pub use self::consumers::BreakerState;
 pub use self::consumers::attachment::Attachment;
 pub use self::consumers::change::DeleteIf;

@@ -2,7 +2,7 @@
 //! the broker parses.
 
 use kontiki_broker::queues::counts::to_response;
-use kontiki_broker::queues::{BreakerState, Create, List, QueueListing};
+use kontiki_broker::queues::{BreakerState, Create, QueueListing};
 use kontiki_broker::{Error, FeatureLevel};
 use kontiki_proto::v1;
 use kontiki_proto::v1::list_queues_response as wire;
@@ -75,8 +75,7 @@ pub(super) async fn list_queues(
     service: &Service,
     request: v1::ListQueuesRequest,
 ) -> Result<v1::ListQueuesResponse, Error> {
-    let v1::ListQueuesRequest { prefix, after, limit, counts } = request;
-    let (queues, more) = service.session.list_queues(List { prefix, after, limit, counts }).await?;
+    let (queues, more) = service.session.list_queues(request).await?;
     let queues = queues.into_iter().map(|listed| {
         let QueueListing { queue, queue_id, counts, .. } = listed;
         wire::Queue { queue, queue_id, counts }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{StreamExt as _, iter};
+use kontiki_proto::v1::ListQueuesRequest;
 use kontiki_shards::wire::{QueueCounts, call};
 use kontiki_shards::{Error, NameFilter, boxed};
 use kontiki_state::catalog::{PartitionPlacement, Topic};
@@ -21,19 +22,6 @@ const QUEUES_PER_REQUEST: usize = 1_000;
 const REQUESTS_MAX: usize = 8;
 /// Timeout for counts. After it, the list is returned without the missing counts.
 const COUNTS_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// A request to list queues.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct List {
-    /// List only queues whose names have this prefix.
-    pub prefix: String,
-    /// List only queues whose names sort after this one.
-    pub after: String,
-    /// Maximum number of queues; 0: the default.
-    pub limit: u32,
-    /// Whether to include message counts.
-    pub counts: bool,
-}
 
 /// A queue in a list.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -74,10 +62,10 @@ impl Queues {
     #[boxed]
     pub async fn list_queues(
         self: &Arc<Self>,
-        list: List,
+        list: ListQueuesRequest,
         seen: &NameFilter,
     ) -> Result<(Vec<QueueListing>, bool), Error> {
-        let List { prefix, after, limit, counts } = list;
+        let ListQueuesRequest { prefix, after, limit, counts } = list;
         let (found, more) = self.topics.list(&prefix, &after, limit, |topic| {
             listed(topic).filter(|_| seen.allows(&topic.name))
         })?;

@@ -1,5 +1,6 @@
 //! Deletes messages from a queue by their ids.
 
+use kontiki_proto::v1::DeleteMessagesResponse;
 use kontiki_shards::{Error, Node, boxed};
 use kontiki_state::queue::{Command, Reply};
 use kontiki_storage::id::Offset;
@@ -9,16 +10,6 @@ use crate::{MESSAGES_MAX, Queues, offset_of, queue_error};
 
 /// Maximum number of ids in one call.
 pub const IDS_MAX: usize = MESSAGES_MAX;
-
-/// The outcome of a deletion. The two counts add up to the number of ids.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Deleted {
-    /// Number of messages that this call deleted.
-    pub deleted: u64,
-    /// Number of ids that are repeated or name no message in the queue, or whose message is being
-    /// transferred or is pinned by a transaction.
-    pub skipped: u64,
-}
 
 /// Deletes available, scheduled, leased and kept messages in one command. Repeating it is safe.
 ///
@@ -30,7 +21,7 @@ pub async fn delete(
     queues: &Queues,
     queue: &str,
     ids: &[String],
-) -> Result<Deleted, Error> {
+) -> Result<DeleteMessagesResponse, Error> {
     if !(1..=IDS_MAX).contains(&ids.len()) {
         return Err(Error::invalid("the number of ids", ids.len(), &format!("1 to {IDS_MAX}")));
     }
@@ -45,14 +36,14 @@ pub async fn delete(
     let offsets: Vec<Offset> = named.map(|(offset, _)| offset).collect();
     let count = ids.len() as u64;
     if offsets.is_empty() {
-        return Ok(Deleted { deleted: 0, skipped: count });
+        return Ok(DeleteMessagesResponse { deleted: 0, skipped: count });
     }
     let command = Command::Remove { queue: location.partition, offsets };
     let reply = Box::pin(node.call_queue(location.shard, command, Vec::new(), deadline)).await;
     let Reply::Purged { removed, .. } = reply.map_err(|error| queue_error(queue, error))? else {
         return Err(Error::internal("unexpected reply to a deletion of messages"));
     };
-    Ok(Deleted { deleted: removed, skipped: count - removed })
+    Ok(DeleteMessagesResponse { deleted: removed, skipped: count - removed })
 }
 
 /// Returns the offset in a message id. Refuses other text, such as a receipt or an SQS message id.

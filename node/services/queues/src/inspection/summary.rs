@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use kontiki_proto::v1::MessageGroup;
 use kontiki_shards::{Error, NameFilter, boxed};
 
 use crate::inspection::scanner::{PAGE_MESSAGES, Progress, QueueScan, Scanner};
@@ -16,32 +17,10 @@ use crate::{DeliveryState, Language, Message, Queues};
 /// Maximum number of groups in one page. A step ends before a message that would add another.
 pub const GROUPS_MAX: usize = 100;
 
-/// The messages that have the same reason and origin, in any delivery state.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct MessageGroup {
-    /// Why the messages were last dead-lettered: `rejected`, `expired`, `maxlen` or
-    /// `delivery_limit`. Empty for messages without that header.
-    pub reason: String,
-    /// The queue in which the messages failed, to which a redrive returns them. Empty for messages
-    /// that were never dead-lettered.
-    pub origin: String,
-    /// Number of messages.
-    pub count: u64,
-    /// When the oldest message arrived in this queue, in milliseconds since 1970.
-    pub oldest_ms: i64,
-    /// When the newest message arrived in this queue, in milliseconds since 1970.
-    pub newest_ms: i64,
-    /// A CEL expression that selects exactly this group in a scan or redrive. It includes the
-    /// summary's own filter.
-    pub filter: String,
-}
-
-impl MessageGroup {
-    /// Replaces the filter, which names the origin, with one that selects nothing: a wider one
-    /// would redrive or delete other groups. The reason stays, as callers merge groups by filter.
-    pub fn disable_filter(&mut self) {
-        self.filter = format!("{} && false", condition(REASON, &self.reason));
-    }
+/// Replaces a group's filter, which names the origin, with one that selects nothing: a wider one
+/// would redrive or delete other groups. The reason stays, as callers merge groups by filter.
+pub fn disable_filter(group: &mut MessageGroup) {
+    group.filter = format!("{} && false", condition(REASON, &group.reason));
 }
 
 /// The result of one step of a summary. Callers add up the groups of all steps.
