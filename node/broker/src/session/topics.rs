@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 
 use kontiki_access::{Kind, Right};
+use kontiki_proto::v1::list_topics_response::Topic as TopicSummary;
 use kontiki_shards::{Error, Kind as ErrorKind, Routing, boxed};
 use kontiki_state::settings::CleanupPolicy;
 use kontiki_storage::id::TopicId;
 use kontiki_topics::grace::{GracePage, GraceRequest};
 use kontiki_topics::metadata::{Metadata, TopicSelector};
 use kontiki_topics::settings::{KafkaConfigs, Setting};
-use kontiki_topics::{NewTopic, TopicDescription, TopicSummary, TopicVisibility};
+use kontiki_topics::{NewTopic, TopicDescription, TopicVisibility};
 use tokio::time::Instant;
 
 use crate::counters::Verb;

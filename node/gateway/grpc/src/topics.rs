@@ -6,7 +6,6 @@ use kontiki_broker::Error;
 use kontiki_broker::options::bounds;
 use kontiki_broker::topics::{NewTopic, PartitionDescription, TopicDescription};
 use kontiki_proto::v1;
-use kontiki_proto::v1::list_topics_response::Topic;
 use kontiki_proto::v1::topics_server::Topics;
 
 use super::call::calls;
@@ -63,15 +62,6 @@ async fn list_topics(
 ) -> Result<v1::ListTopicsResponse, Error> {
     let v1::ListTopicsRequest { prefix, after, limit } = request;
     let (topics, more) = service.session.list_topics(&prefix, &after, limit)?;
-    let topics = topics
-        .into_iter()
-        .map(|listed| Topic {
-            topic: listed.topic,
-            topic_id: listed.topic_id,
-            partitions: listed.partitions,
-            is_queue: listed.is_queue,
-        })
-        .collect();
     let (topics, truncated) = size::page(topics, service.options.answer_bytes_max);
     Ok(v1::ListTopicsResponse { topics, more: more || truncated })
 }

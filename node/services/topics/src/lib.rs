@@ -125,19 +125,6 @@ pub struct TopicDescription {
     pub partitions: Vec<PartitionDescription>,
 }
 
-/// An entry in a list of topics and queues.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct TopicSummary {
-    /// Name of the topic or queue.
-    pub topic: String,
-    /// Id of the topic.
-    pub topic_id: u64,
-    /// Number of partitions.
-    pub partitions: u32,
-    /// Whether this is a queue.
-    pub is_queue: bool,
-}
-
 impl Topics {
     /// Creates the service.
     #[must_use]

@@ -1,11 +1,12 @@
 //! Paginated listing of topics and queues.
 
+use kontiki_proto::v1::list_topics_response::Topic as TopicSummary;
 use kontiki_state::catalog::{Catalog, Topic};
 
 use kontiki_shards::options::bounds;
 use kontiki_shards::{Error, NameFilter};
 
-use crate::{TopicSummary, Topics};
+use crate::Topics;
 
 /// The topics and queues that a client may describe. They share one namespace, but have separate
 /// access rules.
