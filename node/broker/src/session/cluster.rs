@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use kontiki_access::{Kind, Right};
 use kontiki_cluster::{
-    AddShards, AddedShards, ClusterDescription, DiskSpace, Problem, Rebalance, ReplicaState,
+    AddShards, AddedShards, ClusterDescription, DiskSpace, Problem, ReplicaState,
     permissions_without_user,
 };
+use kontiki_proto::v1::{RebalanceRequest, RebalanceResponse};
 use kontiki_shards::{Error, Options, boxed};
 use kontiki_state::catalog::{AutopilotMode, ReplicaOrder, ReplicaOrders};
 use kontiki_storage::id::{NodeId, ShardId};
@@ -218,10 +219,10 @@ impl Session {
     /// # Errors
     /// The catalog is unavailable.
     #[boxed]
-    pub async fn rebalance(&self, dry_run: bool) -> Result<Rebalance, Error> {
-        let detail = || format!("dry_run={dry_run}");
+    pub async fn rebalance(&self, request: RebalanceRequest) -> Result<RebalanceResponse, Error> {
+        let detail = || format!("dry_run={}", request.dry_run);
         let call = self.caller.start_with(Verb::Rebalance, "", detail)?;
-        let result = self.cluster.rebalance(dry_run).await;
+        let result = self.cluster.rebalance(request.dry_run).await;
         call.finish(result)
     }
 

@@ -175,7 +175,7 @@ async fn change_cluster(session: &Session) {
         session.transfer_leadership(shard, node);
         session.set_autopilot(kontiki_state::catalog::AutopilotMode::Off);
         session.add_shards(2);
-        session.rebalance(true);
+        session.rebalance(crate::v1::RebalanceRequest { dry_run: true });
         session.move_partition(Default::default());
         session.cancel_partition_moves(None, None, true);
         session.rebalance_partitions(true);

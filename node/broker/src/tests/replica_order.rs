@@ -5,6 +5,7 @@ use kontiki_storage::id::{NodeId, ShardId};
 use super::health::three_nodes_with_stable_leaders;
 use super::node::eventually;
 use crate::ReplicaOrder;
+use crate::v1::RebalanceRequest;
 
 #[tokio::test]
 async fn a_move_succeeds_if_the_placement_changes_before_it_is_applied() {
@@ -34,6 +35,6 @@ async fn a_reassignment_sets_the_preferred_leader_until_the_next_rebalance() {
     let orders = || session.replica_orders();
     let is_shared = || std::sync::Arc::ptr_eq(&orders(), &orders());
     eventually("requests share the orders", is_shared).await;
-    session.rebalance(false).await.unwrap();
+    session.rebalance(RebalanceRequest { dry_run: false }).await.unwrap();
     eventually("the order is forgotten", || preferred() == Some(balanced)).await;
 }

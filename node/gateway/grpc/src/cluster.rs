@@ -3,14 +3,13 @@
 mod diagnose;
 mod moves;
 
-use kontiki_broker::Error;
 use kontiki_broker::cluster::{
     AddShards, ClusterDescription, CopyDescription, MoveDescription, NodeDescription, Problem,
-    Rebalance, ReplicaDescription, ReplicaState, Severity, ShardDescription,
+    ReplicaDescription, ReplicaState, Severity, ShardDescription,
 };
+use kontiki_broker::{Error, Session};
 use kontiki_proto::v1;
 use kontiki_proto::v1::cluster_server::Cluster;
-use kontiki_proto::v1::rebalance_response::{Move, Transfer};
 use kontiki_state::catalog::{AutopilotMode, NodeState};
 use kontiki_storage::id::{NodeId, ShardId};
 
@@ -27,7 +26,7 @@ calls! {
         timed self::move_shard(MoveShardRequest) -> MoveShardResponse;
         timed self::transfer_leadership(TransferLeadershipRequest) -> TransferLeadershipResponse;
         timed self::add_shards(AddShardsRequest) -> AddShardsResponse;
-        timed self::rebalance(RebalanceRequest) -> RebalanceResponse;
+        direct Session::rebalance(RebalanceRequest) -> RebalanceResponse;
         timed moves::move_partition(MovePartitionRequest) -> MovePartitionResponse;
         timed moves::list_partition_moves(ListPartitionMovesRequest) -> ListPartitionMovesResponse;
         timed moves::cancel_partition_moves(CancelPartitionMovesRequest)
@@ -110,15 +109,6 @@ async fn add_shards(
         response.shards.push(wire);
     }
     Ok(response)
-}
-
-async fn rebalance(
-    service: &Service,
-    request: v1::RebalanceRequest,
-) -> Result<v1::RebalanceResponse, Error> {
-    let dry_run = request.dry_run;
-    let begun = service.session.rebalance(dry_run).await?;
-    Ok(rebalance_to_wire(begun))
 }
 
 async fn set_autopilot(
@@ -284,20 +274,6 @@ fn problem_to_wire(problem: Problem) -> v1::Problem {
         nodes: node_ids_to_wire(problem.nodes),
         shards: problem.shards.into_iter().map(|shard| shard.0).collect(),
     }
-}
-
-fn rebalance_to_wire(begun: Rebalance) -> v1::RebalanceResponse {
-    let moves = begun.moves.into_iter().map(|moved| Move {
-        shard: moved.shard.0,
-        from: node_ids_to_wire(moved.from),
-        to: node_ids_to_wire(moved.to),
-    });
-    let transfers = begun.transfers.into_iter().map(|transfer| Transfer {
-        shard: transfer.shard.0,
-        from: transfer.from.0,
-        to: transfer.to.0,
-    });
-    v1::RebalanceResponse { moves: moves.collect(), transfers: transfers.collect() }
 }
 
 #[cfg(test)]

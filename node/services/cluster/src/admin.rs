@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use kontiki_proto::node::control_shard_request::Action;
 use kontiki_proto::node::{ControlShardRequest, InviteRequest};
+use kontiki_proto::v1::RebalanceResponse;
+use kontiki_proto::v1::rebalance_response::{Move, Transfer};
 use kontiki_raft::ControlError;
 use kontiki_state::catalog::kafka::KafkaCommand;
 use kontiki_state::catalog::{Command, FeatureLevel, MoveReason, NodeState, ReplicaOrder, plan};
@@ -17,37 +19,6 @@ use kontiki_shards::{Code, Error, Kind, boxed};
 const PLACEMENT_CHANGED: Code = Code(241);
 /// The longest wait for the shards to adopt a new feature level. Their leaders raise the rest.
 const ADOPTION_WAIT: Duration = Duration::from_secs(2);
-
-/// A planned move of a shard's replicas.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Move {
-    /// The shard to move.
-    pub shard: ShardId,
-    /// The nodes that host the shard now.
-    pub from: Vec<NodeId>,
-    /// The nodes that will host the shard after the move.
-    pub to: Vec<NodeId>,
-}
-
-/// A planned leadership transfer.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Transfer {
-    /// The shard whose leader changes.
-    pub shard: ShardId,
-    /// The current leader.
-    pub from: NodeId,
-    /// The new leader.
-    pub to: NodeId,
-}
-
-/// The changes that a rebalance makes.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Rebalance {
-    /// Replica moves.
-    pub moves: Vec<Move>,
-    /// Leadership transfers.
-    pub transfers: Vec<Transfer>,
-}
 
 impl Cluster {
     /// Invites a running, empty node into the cluster. The node joins within seconds, and gets
@@ -242,7 +213,7 @@ impl Cluster {
     /// # Errors
     /// The catalog is unavailable.
     #[boxed]
-    pub async fn rebalance(&self, dry_run: bool) -> Result<Rebalance, Error> {
+    pub async fn rebalance(&self, dry_run: bool) -> Result<RebalanceResponse, Error> {
         let described = self.describe().await;
         let (observations, preferred) = self.with_catalog(|catalog| {
             (self.observe(catalog, &described), plan::balanced_leaders(catalog))
@@ -255,7 +226,8 @@ impl Cluster {
             .into_iter()
             .filter_map(|(shard, to)| {
                 let from = leaders.get(&shard).copied()?;
-                (from != to && is_available(to)).then_some(Transfer { shard, from, to })
+                let transfer = Transfer { shard: shard.0, from: from.0, to: to.0 };
+                (from != to && is_available(to)).then_some(transfer)
             })
             .collect();
         if !dry_run {
@@ -266,13 +238,14 @@ impl Cluster {
                 self.order_replicas(shard, None).await?;
             }
             for transfer in &transfers {
-                if let Err(error) = self.transfer_leadership(transfer.shard, transfer.to).await {
-                    tracing::info!(shard = %transfer.shard, %error, "leadership transfer failed");
+                let (shard, to) = (ShardId(transfer.shard), NodeId(transfer.to));
+                if let Err(error) = self.transfer_leadership(shard, to).await {
+                    tracing::info!(%shard, %error, "leadership transfer failed");
                 }
             }
             self.wake();
         }
-        Ok(Rebalance { moves, transfers })
+        Ok(RebalanceResponse { moves, transfers })
     }
 
     /// Starts the replica moves of a rebalance, and returns them.
@@ -296,7 +269,8 @@ impl Cluster {
                     result => result?,
                 }
                 if let Some(from) = from.filter(|from| *from != to) {
-                    moves.insert(shard, Move { shard, from, to });
+                    let [from, to] = [from, to].map(|nodes| nodes.iter().map(|it| it.0).collect());
+                    moves.insert(shard, Move { shard: shard.0, from, to });
                 }
             }
             return Ok(moves.into_values().collect());

@@ -62,7 +62,6 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 pub use self::add_shards::{AddShards, AddedShards};
-pub use self::admin::{Move, Rebalance, Transfer};
 pub use self::autopilot::moves::MoveDescription;
 pub use self::describe::{
     ClusterDescription, CopyDescription, DiskSpace, NodeDescription, ReplicaDescription,
