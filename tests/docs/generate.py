@@ -1,5 +1,6 @@
 """Generates $KONTIKI_BIN's references and the performance chart; `--check` only compares."""
 
+import json
 import os
 import re
 import subprocess
@@ -7,6 +8,7 @@ import sys
 import textwrap
 from collections.abc import Iterator
 from dataclasses import dataclass
+from typing import Any
 
 import chart
 import pages
@@ -18,11 +20,22 @@ SETTINGS = f"""# Node settings
 
 This page lists every setting of a node, by its section of the configuration file.
 [Configuration](../operate/configuration.md) explains how to set them, and `kontiki config print`
-shows the values in effect. Topics and queues have their own settings, which their
-[commands](commands.md) set.
+shows the values in effect. Topics and [queues](queue-settings.md) have their own
+settings.
 
 Durations are in milliseconds and sizes in bytes. A quoted value may have a unit, such as `"30s"` or
 `"64MiB"`. Ranges include both ends."""
+UNITS = """Durations are in milliseconds and sizes in bytes. A value may have a unit, such as `30s`
+or `64MiB`. Ranges include both ends. For a limit, `-1` means none."""
+QUEUE_SETTINGS = f"""# Queue settings
+
+{NOTICE}
+
+Pass `--set NAME=VALUE` to `kontiki queue create` or `kontiki queue alter`. The
+[queue reference](queues.md) explains how the settings work together. A queue also has the
+topic settings `durability` and `message_bytes_max`.
+
+{UNITS}"""
 COMMANDS = f"""# Commands
 
 {NOTICE}
@@ -83,6 +96,40 @@ def settings() -> Iterator[str]:
         assert not description, f"[{section}] ends with a comment"
         yield f"## {section}"
         yield table(("Setting", "Default", "Description"), rows)
+
+
+def quantity(name: str, number: int) -> str:
+    """Returns a number in the largest unit that is exact, if the setting's name has a unit."""
+    words = name.split("_")
+    units = {"d": 86_400_000, "h": 3_600_000, "min": 60_000, "s": 1000} if "ms" in words else {}
+    units |= {"GiB": 1 << 30, "MiB": 1 << 20, "KiB": 1 << 10} if "bytes" in words else {}
+    for unit, size in units.items():
+        if number > 0 and number % size == 0:
+            return f"`{number // size}{unit}`"
+    return f"`{number}`"
+
+
+def accepted_values(name: str, values: dict[str, Any]) -> str:
+    if "keywords" in values:
+        return ", ".join(f"`{word}`" for word in values["keywords"])
+    if "min" not in values:
+        return "text"
+    low, high = quantity(name, max(values["min"], 0)), quantity(name, values["max"])
+    span = f"at least {low}" if values["max"] == 2**63 - 1 else f"{low} to {high}"
+    return f"{span}, or `-1`" if values["allows_unlimited"] or values["min"] == -1 else span
+
+
+def object_settings(kind: str, introduction: str) -> Iterator[str]:
+    """Yields the page of the settings of a queue or a topic."""
+    rows: list[Row] = []
+    declared = json.loads(kontiki("config", "tables"))[kind]
+    for setting in sorted(declared, key=lambda it: it["name"]):
+        name, text = setting["name"], setting["default"]
+        default = quantity(name, int(text)) if text.isdigit() else f"`{text}`" if text else "none"
+        description = prose(f"{setting['summary']} {setting['details']}")
+        rows.append((f"`{name}`", default, accepted_values(name, setting["values"]), description))
+    yield introduction
+    yield table(("Setting", "Default", "Values", "Description"), rows)
 
 
 @dataclass
@@ -168,6 +215,7 @@ def main() -> int:
     performance = (pages.DOCS / "concepts/performance.md").read_text()
     contents = {
         "reference/settings.md": "\n\n".join(settings()),
+        "reference/queue-settings.md": "\n\n".join(object_settings("queue", QUEUE_SETTINGS)),
         "reference/commands.md": "\n\n".join(commands()),
         "concepts/performance.svg": "\n".join(chart.elements(performance)),
     }

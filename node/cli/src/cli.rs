@@ -103,6 +103,9 @@ pub enum ConfigCommand {
         #[arg(long)]
         skip_files: bool,
     },
+    /// Print the tables of queue and topic settings as JSON, for `scripts/docs generate`
+    #[command(hide = true)]
+    Tables,
 }
 
 /// Flags that select a node's configuration file and override its settings.
@@ -323,6 +326,7 @@ fn run_config_command(command: ConfigCommand, output: Output) -> Result<(), Fail
             server::check(&settings, insecure, skip_files)?;
             Ok(commands::print("valid\n")?)
         }
+        ConfigCommand::Tables => Ok(commands::print_setting_tables()?),
     }
 }
 

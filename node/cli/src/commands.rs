@@ -38,6 +38,7 @@ mod recover;
 mod requests;
 mod schema;
 mod security;
+mod settings;
 mod sim;
 mod subscribe;
 mod subscription;
@@ -55,6 +56,7 @@ pub use key::{KeyCommand, run as manage_keys};
 pub use output::print;
 pub use profile::{ProfileCommand, run as manage_profiles};
 pub use recover::{RecoverArgs, run as recover};
+pub use settings::print_tables as print_setting_tables;
 pub use sim::{SimArgs, run as simulate};
 
 /// Subcommands that connect to a cluster.

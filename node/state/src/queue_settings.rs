@@ -1,6 +1,5 @@
-//! Queue settings, with their units, defaults and bounds.
-
-use std::collections::BTreeMap;
+//! Queue settings: the rules between them, and the behavior that follows from several of them.
+//! `table` declares each setting, with its default and range.
 
 use minicbor::{Decode, Encode};
 
@@ -8,182 +7,29 @@ mod backoff;
 mod breaker;
 mod classes;
 mod declaration;
+mod declare;
 mod labels;
 mod scopes;
+mod table;
 
 pub use self::backoff::Backoff;
 pub use self::breaker::Breaker;
 pub use self::classes::{CLASS_BYTES_MAX, CLASSES_MAX, Retry, is_class};
 pub use self::scopes::{LengthCounted, LimitScope, PurgeScope, Scope};
+pub use self::table::QueueSettings;
 use crate::level::FeatureLevel;
 use crate::name::{check_long_name, check_text, validate_queue_name};
 use crate::rejection::Rejection;
-use crate::settings::UNLIMITED;
+use crate::settings::{Range, Row, UNLIMITED};
 
 /// Maximum lease, queue-wide delay and retry backoff: 7 days.
 pub const SPAN_MS_MAX: i64 = 7 * 24 * 3_600_000;
 /// Maximum time to live: 10 years.
 pub const HORIZON_MS_MAX: i64 = 315_360_000_000;
-/// Highest allowed value of the setting `in_flight_max`. Each in-flight message uses about 200
-/// bytes of memory.
-const IN_FLIGHT_MAX: u32 = 1_000_000;
-/// Maximum deduplication window: one day.
-const WINDOW_MS_MAX: i64 = 24 * 3_600_000;
 /// Maximum of the setting `track_ms`: 30 days.
 const TRACK_MS_MAX: i64 = 30 * 24 * 3_600_000;
-
-/// The effective settings of a queue.
-#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
-pub struct QueueSettings {
-    /// The default lease duration (the visibility timeout in SQS), in milliseconds; 1 ms to 7 days.
-    #[n(0)]
-    pub lease_ms: i64,
-    /// The default delay before a message's first delivery, in milliseconds; up to 7 days, and less
-    /// than `time_to_live_ms` and `retention_ms`.
-    #[n(1)]
-    pub delay_ms: i64,
-    /// The age at which a message expires, in milliseconds; up to 10 years, -1 = never. An expired
-    /// message is dead-lettered, or dropped if there is no dead-letter queue. Must exceed the
-    /// delivery delay. With 0, only a consumer that is already waiting can receive the message.
-    #[n(2)]
-    pub time_to_live_ms: i64,
-    /// Maximum number of unsettled messages, excluding those being transferred to another queue; -1
-    /// = unlimited.
-    #[n(3)]
-    pub length_max: i64,
-    /// Maximum total size of the unsettled messages in bytes, counted according to `limit_scope`;
-    /// -1 = unlimited.
-    #[n(4)]
-    pub bytes_max: i64,
-    /// The policy applied when `length_max` or `bytes_max` is reached.
-    #[n(5)]
-    pub overflow: Overflow,
-    /// The highest message priority; 0 disables priorities.
-    #[n(6)]
-    pub priority_max: u8,
-    /// Whether the messages of each group are delivered in order, one after the other.
-    #[n(7)]
-    pub fifo: bool,
-    /// Whether duplicate sends are detected only by explicit ids, or also by the message body.
-    #[n(8)]
-    pub deduplication: Deduplication,
-    /// Retention of deduplication ids, in milliseconds; 1 ms to 1 day.
-    #[n(9)]
-    pub deduplication_window_ms: i64,
-    /// Number of attempts before a message is dead-lettered, or kept if there is no dead-letter
-    /// queue; 0 = unlimited.
-    #[n(10)]
-    pub attempts_max: u32,
-    /// The kind of attempts that count toward `attempts_max`.
-    #[n(11)]
-    pub attempts_counted: AttemptCounter,
-    /// The delay before redelivery after a failed attempt.
-    #[n(12)]
-    pub backoff: Backoff,
-    /// The name of the dead-letter queue.
-    #[n(13)]
-    pub dead_letter: Option<String>,
-    /// Maximum number of messages that are leased or awaiting redelivery; 1 to 1,000,000. Each uses
-    /// about 200 bytes of memory.
-    #[n(14)]
-    pub in_flight_max: u32,
-    /// The name of the dead-letter exchange, an alternative to `dead_letter`.
-    #[n(28)]
-    pub dead_letter_exchange: Option<String>,
-    /// The routing key for the dead-letter exchange. `None` uses the message's original routing
-    /// key, or this queue's name if the message was sent directly to the queue.
-    #[n(29)]
-    pub dead_letter_routing_key: Option<String>,
-    /// The age at which a message is dropped without being dead-lettered, in milliseconds; up to 10
-    /// years, -1 = never. A leased message is dropped when it returns to the queue.
-    #[cbor(n(15), with = "crate::codec::unlimited", has_nil)]
-    pub retention_ms: i64,
-    /// How deliveries are divided among message priorities.
-    #[cbor(n(16), with = "crate::codec::unset", has_nil)]
-    pub priority_order: PriorityOrder,
-    /// Whether to prefer messages whose group has the fewest messages in flight. Not allowed in
-    /// FIFO queues.
-    #[cbor(n(17), with = "crate::codec::unset", has_nil)]
-    pub fair_groups: bool,
-    /// Retry policies, keyed by the error category that a consumer reports for a failed message; at
-    /// most 16. Other failures use `backoff`.
-    #[cbor(n(18), with = "crate::codec::unset", has_nil)]
-    pub backoff_classes: BTreeMap<String, Retry>,
-    /// Whether only one consumer at a time receives messages, while the others stand by.
-    #[cbor(n(20), skip_if = "is_default")]
-    pub single_active_consumer: bool,
-    /// The idle time after which a polling consumer that holds no lease counts as disconnected, in
-    /// milliseconds; 100 ms to 7 days, `None` = 30,000.
-    #[n(21)]
-    pub consumer_timeout_ms: Option<i64>,
-    /// Whether the queue belongs to its first consumer and is deleted when that consumer
-    /// disconnects.
-    #[cbor(n(22), skip_if = "is_default")]
-    pub exclusive: bool,
-    /// Whether the queue is deleted when its last consumer disconnects.
-    #[cbor(n(23), skip_if = "is_default")]
-    pub auto_delete: bool,
-    /// The time without consumers or redeclarations after which the queue is deleted, in
-    /// milliseconds; 1 ms to 10 years, `None` = never.
-    #[n(24)]
-    pub expires_ms: Option<i64>,
-    /// The circuit breaker, which pauses delivery when too many attempts fail; `None` = disabled.
-    #[n(25)]
-    pub breaker: Option<Breaker>,
-    /// Free-form key-value metadata set by clients. It does not affect the queue's behavior.
-    #[cbor(n(30), with = "crate::codec::unset", has_nil)]
-    pub labels: BTreeMap<String, String>,
-    /// Whether deduplication ids apply to the whole queue or to each message group.
-    #[cbor(n(31), with = "crate::codec::unset", has_nil)]
-    pub deduplication_scope: Scope,
-    /// Maximum messages per second that each node accepts for the queue; 0 = unlimited.
-    #[cbor(n(32), with = "crate::codec::unset", has_nil)]
-    pub send_rate_max: u32,
-    /// Whether `send_rate_max` applies to the whole queue or to each message group.
-    #[cbor(n(33), with = "crate::codec::unset", has_nil)]
-    pub send_rate_scope: Scope,
-    /// Minimum time between two purges, in milliseconds; up to 7 days.
-    #[cbor(n(34), with = "crate::codec::unset", has_nil)]
-    pub purge_interval_ms: i64,
-    /// The messages that a purge removes.
-    #[cbor(n(35), with = "crate::codec::unset", has_nil)]
-    pub purge_scope: PurgeScope,
-    /// Whether leased messages count toward `length_max`.
-    #[cbor(n(36), with = "crate::codec::unset", has_nil)]
-    pub length_counted: LengthCounted,
-    /// Whether a rejected message may be dead-lettered into this same queue.
-    #[cbor(n(37), with = "crate::codec::unset", has_nil)]
-    pub rejected_may_return: bool,
-    /// Priorities below this one count as 0; at most `priority_max`.
-    #[cbor(n(38), with = "crate::codec::unset", has_nil)]
-    pub priority_min: u8,
-    /// The header that supplies the deduplication id of a message without an explicit one.
-    #[n(39)]
-    pub deduplication_header: Option<String>,
-    /// The subject of the schema registry that bodies must match. Enforced by the node that
-    /// receives a message.
-    #[n(41)]
-    pub schema_subject: Option<String>,
-    /// The messages and bytes that count toward `length_max` and `bytes_max`.
-    #[cbor(n(40), with = "crate::codec::unset", has_nil)]
-    pub limit_scope: LimitScope,
-    /// How long a message's history is kept after it has left the queue, in milliseconds; 1 second
-    /// to 30 days. 0: no history is recorded.
-    #[cbor(n(42), with = "crate::codec::unset", has_nil)]
-    pub track_ms: i64,
-    /// Whether lowering `delay_ms` also shortens the delays of stored messages, as in SQS. Has an
-    /// effect only in a FIFO queue.
-    #[cbor(n(43), with = "crate::codec::unset", has_nil)]
-    pub retroactive_delay: bool,
-    /// Whether an AMQP client has put the queue under policies. Clients cannot set it. The change
-    /// that sets it [spares](crate::queue::Spared) the stored messages.
-    #[cbor(n(44), with = "crate::codec::unset", has_nil)]
-    pub is_adopted: bool,
-    /// Whether the queue was created from the level [`BACKOFF_FLOOR`](FeatureLevel::BACKOFF_FLOOR)
-    /// on. The definitions of earlier queues may imply a constant backoff by naming only its base.
-    #[cbor(n(48), with = "crate::codec::unset", has_nil)]
-    pub has_explicit_backoff: bool,
-}
+/// Default of `consumer_timeout_ms`.
+const CONSUMER_TIMEOUT_MS: i64 = 30_000;
 
 /// How deliveries are divided among message priorities.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
@@ -195,13 +41,6 @@ pub enum PriorityOrder {
     /// Each priority with available messages gets deliveries in proportion to its value plus 1.
     #[n(1)]
     Weighted,
-}
-
-/// Default of `consumer_timeout_ms`.
-const CONSUMER_TIMEOUT_MS: i64 = 30_000;
-
-fn is_default<T: Default + PartialEq>(value: &T) -> bool {
-    *value == T::default()
 }
 
 /// The policy for a message that is sent to a full queue. Leased messages are never dropped, so if
@@ -252,57 +91,17 @@ pub enum AttemptCounter {
     Failed,
 }
 
-impl Default for QueueSettings {
-    fn default() -> Self {
-        Self {
-            lease_ms: 30_000,
-            delay_ms: 0,
-            time_to_live_ms: UNLIMITED,
-            length_max: UNLIMITED,
-            bytes_max: UNLIMITED,
-            overflow: Overflow::Reject,
-            priority_max: 0,
-            fifo: false,
-            deduplication: Deduplication::Explicit,
-            deduplication_window_ms: 300_000,
-            attempts_max: 0,
-            attempts_counted: AttemptCounter::Acquired,
-            backoff: Backoff::default(),
-            dead_letter: None,
-            in_flight_max: 100_000,
-            dead_letter_exchange: None,
-            dead_letter_routing_key: None,
-            retention_ms: UNLIMITED,
-            priority_order: PriorityOrder::Strict,
-            fair_groups: false,
-            backoff_classes: BTreeMap::new(),
-            single_active_consumer: false,
-            consumer_timeout_ms: None,
-            exclusive: false,
-            auto_delete: false,
-            expires_ms: None,
-            breaker: None,
-            labels: BTreeMap::new(),
-            deduplication_scope: Scope::Queue,
-            send_rate_max: 0,
-            send_rate_scope: Scope::Queue,
-            purge_interval_ms: 0,
-            purge_scope: PurgeScope::Waiting,
-            length_counted: LengthCounted::All,
-            rejected_may_return: false,
-            priority_min: 0,
-            deduplication_header: None,
-            schema_subject: None,
-            limit_scope: LimitScope::Stored,
-            track_ms: 0,
-            retroactive_delay: false,
-            is_adopted: false,
-            has_explicit_backoff: false,
-        }
-    }
-}
-
 impl QueueSettings {
+    /// Returns the declarations of the settings that have a fixed name.
+    pub fn rows() -> &'static [Row<Self>] {
+        table::ROWS
+    }
+
+    /// Returns the declaration of the setting `name`.
+    pub fn row(name: &str) -> Option<&'static Row<Self>> {
+        Self::rows().iter().find(|row| row.name == name)
+    }
+
     /// Returns the effective consumer timeout, in milliseconds.
     pub fn consumer_timeout_ms(&self) -> i64 {
         self.consumer_timeout_ms.unwrap_or(CONSUMER_TIMEOUT_MS)
@@ -369,18 +168,23 @@ impl QueueSettings {
     /// # Errors
     /// [`Rejection::InvalidArgument`] for the first invalid setting.
     pub fn validate(&self) -> Result<(), Rejection> {
-        check_range("lease_ms", self.lease_ms, 1, SPAN_MS_MAX)?;
-        check_range("delay_ms", self.delay_ms, 0, SPAN_MS_MAX)?;
-        check_range_or_unlimited("time_to_live_ms", self.time_to_live_ms, 0, HORIZON_MS_MAX)?;
-        check_range_or_unlimited("length_max", self.length_max, 0, i64::MAX)?;
+        self.validate_in_order()?;
+        Self::rows().iter().try_for_each(|row| self.check_row(row))
+    }
+
+    /// Checks the rules between settings. Replicas of all releases must reject a command with the
+    /// same error, so some ranges are checked here too, and the order must not change. Add a new
+    /// rule at the end; a new range needs no entry.
+    fn validate_in_order(&self) -> Result<(), Rejection> {
+        self.check_rows(&["lease_ms", "delay_ms", "time_to_live_ms", "length_max"])?;
         // A limit of 0 is invalid if record overhead counts toward it.
         let bytes_min = i64::from(self.limit_scope == LimitScope::Stored);
-        check_range_or_unlimited("bytes_max", self.bytes_max, bytes_min, i64::MAX)?;
-        check_range("deduplication_window_ms", self.deduplication_window_ms, 1, WINDOW_MS_MAX)?;
-        check_range("in_flight_max", i64::from(self.in_flight_max), 1, i64::from(IN_FLIGHT_MAX))?;
+        let bytes = Range::new(bytes_min, i64::MAX).or_unlimited();
+        bytes.check(self.bytes_max).map_err(|error| error.rejection("bytes_max"))?;
+        self.check_rows(&["deduplication_window_ms", "in_flight_max"])?;
         self.backoff.validate("backoff")?;
         classes::validate(&self.backoff_classes)?;
-        check_range_or_unlimited("retention_ms", self.retention_ms, 1, HORIZON_MS_MAX)?;
+        self.check_rows(&["retention_ms"])?;
         let spans =
             [("retention_ms", self.retention_ms), ("time_to_live_ms", self.time_to_live_ms)];
         for (name, span) in spans {
@@ -393,9 +197,7 @@ impl QueueSettings {
             let expected = "false: a FIFO queue delivers each group in order";
             return Err(Rejection::invalid("fair_groups", "true in a FIFO queue", expected));
         }
-        check_range("consumer_timeout_ms", self.consumer_timeout_ms(), 100, SPAN_MS_MAX)?;
-        check_range("expires_ms", self.expires_ms.unwrap_or(1), 1, HORIZON_MS_MAX)?;
-        check_range("purge_interval_ms", self.purge_interval_ms, 0, SPAN_MS_MAX)?;
+        self.check_rows(&["consumer_timeout_ms", "expires_ms", "purge_interval_ms"])?;
         if self.track_ms != 0 && !(1_000..=TRACK_MS_MAX).contains(&self.track_ms) {
             let expected = format!("0 (off), or 1000 to {TRACK_MS_MAX} (30 days)");
             return Err(Rejection::invalid("track_ms", self.track_ms, &expected));
@@ -418,7 +220,34 @@ impl QueueSettings {
         if let Some(subject) = &self.schema_subject {
             check_long_name("setting schema_subject", subject)?;
         }
-        self.validate_dead_letter()
+        self.validate_dead_letter()?;
+        Ok(())
+    }
+
+    fn check_rows(&self, names: &[&str]) -> Result<(), Rejection> {
+        for name in names {
+            self.check_row(Self::row(name).expect("the table has this setting"))?;
+        }
+        Ok(())
+    }
+
+    fn check_row(&self, row: &Row<Self>) -> Result<(), Rejection> {
+        row.field.check(self).map_err(|error| error.rejection(row.name))
+    }
+
+    /// Checks that a cluster at `level` can have a queue with these settings.
+    pub(crate) fn check_level(&self, level: FeatureLevel) -> Result<(), Rejection> {
+        self.check_legacy_level(level)?;
+        Self::rows().iter().try_for_each(|row| self.check_row_level(row, level))
+    }
+
+    /// Below the level of a setting, only its default is allowed: older nodes would ignore it.
+    fn check_row_level(&self, row: &Row<Self>, level: FeatureLevel) -> Result<(), Rejection> {
+        let is_newer = row.level != FeatureLevel::OLDEST && level < row.level;
+        if is_newer && row.show(self) != row.show(&Self::default()) {
+            level.require(row.level, format_args!("this value of {}", row.name))?;
+        }
+        Ok(())
     }
 
     fn validate_dead_letter(&self) -> Result<(), Rejection> {
@@ -479,15 +308,12 @@ impl QueueSettings {
     /// [`Rejection::InvalidArgument`] for a setting that is invalid or cannot be changed.
     pub fn validate_change(&self, changed: &Self) -> Result<(), Rejection> {
         changed.validate()?;
-        if self.fifo != changed.fifo {
-            let expected =
-                format!("{}: this setting cannot be changed; create a new queue", self.fifo);
-            return Err(Rejection::invalid("fifo", changed.fifo, &expected));
-        }
-        if self.exclusive != changed.exclusive {
-            let expected =
-                format!("{}: this setting cannot be changed; create a new queue", self.exclusive);
-            return Err(Rejection::invalid("exclusive", changed.exclusive, &expected));
+        for row in Self::rows().iter().filter(|row| row.is_fixed) {
+            let (old, new) = (row.show(self), row.show(changed));
+            if old != new {
+                let expected = format!("{old}: this setting cannot be changed; create a new queue");
+                return Err(Rejection::invalid(row.name, new, &expected));
+            }
         }
         if changed.priority_max < self.priority_max {
             let expected =
@@ -499,19 +325,7 @@ impl QueueSettings {
 }
 
 pub(super) fn check_range(field: &str, value: i64, min: i64, max: i64) -> Result<(), Rejection> {
-    if (min..=max).contains(&value) {
-        Ok(())
-    } else {
-        Err(Rejection::invalid(field, value, &format!("{min} to {max}")))
-    }
-}
-
-fn check_range_or_unlimited(field: &str, value: i64, min: i64, max: i64) -> Result<(), Rejection> {
-    if value == UNLIMITED || (min..=max).contains(&value) {
-        Ok(())
-    } else {
-        Err(Rejection::invalid(field, value, &format!("{min} to {max}, or -1 for no limit")))
-    }
+    Range::new(min, max).check(value).map_err(|error| error.rejection(field))
 }
 
 #[cfg(test)]

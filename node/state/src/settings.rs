@@ -7,8 +7,10 @@ mod bounds;
 mod choices;
 mod default_retention;
 mod delete_retention;
+pub(crate) mod format;
 mod quantity;
 mod ratio;
+pub(crate) mod row;
 
 use std::collections::BTreeMap;
 
@@ -19,8 +21,12 @@ pub use self::choices::{
     CleanupPolicy, Compression, CompressionPolicy, Durability, SettingName, TimestampType,
 };
 pub use self::default_retention::DEFAULT_RETENTION_CONFIG;
+pub use self::format::{
+    Range, Values, parse_integer, parse_share, parse_thousandths, show_thousandths,
+};
 pub use self::quantity::Unit;
 pub use self::ratio::Ratio;
+pub use self::row::{Description, Row};
 use crate::grace::Grace;
 use crate::level::FeatureLevel;
 use crate::rejection::Rejection;

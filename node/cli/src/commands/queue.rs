@@ -7,17 +7,16 @@ mod print;
 mod processing;
 mod redrive;
 mod send;
-mod settings;
 
 use clap::{Args, Subcommand};
 use kontiki_client::{Admin, v1};
 use serde_json::json;
 
 use self::print::{message_json, print_message};
-use self::settings::SETTINGS;
 use super::conversion::ConversionArgs;
 use super::globals::ms;
 use super::output::{self, counted, line};
+use super::settings::queue_help;
 use super::topic::{create_verb, print_result, setting, setting_rows};
 use super::{CommandError, Globals, moves};
 
@@ -25,7 +24,7 @@ use super::{CommandError, Globals, moves};
 #[derive(Debug, Subcommand)]
 pub enum QueueCommand {
     /// Create a queue
-    #[command(after_long_help = SETTINGS)]
+    #[command(after_long_help = queue_help())]
     Create(CreateArgs),
     /// List queues and their message counts; a count is shown as ? if the queue's leader did not
     /// respond
@@ -43,7 +42,7 @@ pub enum QueueCommand {
         all: bool,
     },
     /// Change a queue's settings
-    #[command(after_long_help = SETTINGS)]
+    #[command(after_long_help = queue_help())]
     Alter(AlterArgs),
     /// Delete a queue and all its messages
     Delete {

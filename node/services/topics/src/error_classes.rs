@@ -3,9 +3,11 @@
 
 use kontiki_shards::Error;
 use kontiki_state::queue::{Backoff, QueueSettings, Retry};
-use kontiki_state::settings::Unit;
+use kontiki_state::settings::{
+    Unit, parse_integer, parse_share, parse_thousandths, show_thousandths,
+};
 
-use crate::queue_settings::{invalid_value, milli, number, quantity, show_milli};
+use crate::queue_settings::invalid_value;
 
 /// Prefix of the settings that define a retry policy per error class. The class name follows.
 pub(crate) const PREFIX: &str = "backoff.class.";
@@ -40,19 +42,18 @@ fn parse(name: &str, value: &str) -> Result<Backoff, Error> {
     for part in value.split(',') {
         let (key, text) = part.split_once('=').unwrap_or((part, ""));
         let field = format!("{name}, {key}");
+        let invalid = |expected: String| invalid_value(&field, text, &expected);
         match key {
             _ if seen_keys.contains(&key) => {
                 return Err(invalid_value(&field, value, "each key at most once"));
             }
-            "base" => *base_ms = quantity(Unit::Time, &field, text)?,
-            "factor" => *factor_milli = milli(&field, text)?,
-            "first_exponent" => *first_exponent = number(&field, text)?,
-            "max" => *max_ms = quantity(Unit::Time, &field, text)?,
-            "jitter" => {
-                let milli = milli(&field, text)?;
-                *jitter_milli =
-                    u16::try_from(milli).map_err(|_| invalid_value(&field, text, "0 to 1"))?;
+            "base" => *base_ms = parse_integer(Some(Unit::Time), text).map_err(invalid)?,
+            "factor" => *factor_milli = parse_thousandths(text).map_err(invalid)?,
+            "first_exponent" => {
+                *first_exponent = parse_integer(Unit::of(&field), text).map_err(invalid)?;
             }
+            "max" => *max_ms = parse_integer(Some(Unit::Time), text).map_err(invalid)?,
+            "jitter" => *jitter_milli = parse_share(text).map_err(invalid)?,
             _ => return Err(invalid_value(name, value, EXPECTED)),
         }
         seen_keys.push(key);
@@ -80,7 +81,7 @@ fn format_backoff(backoff: &Backoff) -> String {
     let Backoff { base_ms, factor_milli, first_exponent, max_ms, jitter_milli } = *backoff;
     let mut text = format!("base={base_ms}");
     if factor_milli > 1_000 {
-        text += &format!(",factor={}", show_milli(factor_milli));
+        text += &format!(",factor={}", show_thousandths(factor_milli));
     }
     if first_exponent > 0 {
         text += &format!(",first_exponent={first_exponent}");
@@ -89,7 +90,7 @@ fn format_backoff(backoff: &Backoff) -> String {
         text += &format!(",max={max_ms}");
     }
     if jitter_milli > 0 {
-        text += &format!(",jitter={}", show_milli(jitter_milli.into()));
+        text += &format!(",jitter={}", show_thousandths(jitter_milli.into()));
     }
     text
 }

@@ -1,102 +1,28 @@
-//! Parses and formats queue settings, which clients exchange as strings.
+//! Parses and formats queue settings, which clients exchange as strings. Each setting with a fixed
+//! name is a row of [`QueueSettings::rows`]; this module adds labels and error classes.
 
 use std::collections::BTreeMap;
-use std::str::FromStr;
 
 use kontiki_shards::Error;
-use kontiki_state::queue::{
-    AttemptCounter, Backoff, Breaker, Deduplication, LengthCounted, LimitScope, Overflow,
-    PriorityOrder, PurgeScope, QueueSettings, Scope,
-};
-use kontiki_state::settings::{Settings, UNLIMITED, Unit};
+use kontiki_state::catalog::FeatureLevel;
+use kontiki_state::queue::{Backoff, QueueSettings};
+use kontiki_state::settings::{Description, Settings, Values};
 
-use crate::settings::keyword_of;
 use crate::{error_classes as classes, settings as topics};
 
-/// The names of the queue settings in display order, except those with a user-defined part, such as
-/// `label.KEY`.
-const NAMES: [&str; 47] = [
-    "attempts_counted",
-    "attempts_max",
-    "auto_delete",
-    "backoff_base_ms",
-    "backoff_factor",
-    "backoff_first_exponent",
-    "backoff_jitter",
-    "backoff_max_ms",
-    "breaker_failure_rate",
-    "breaker_half_open_probes",
-    "breaker_min_attempts",
-    "breaker_open_ms",
-    "breaker_window_ms",
-    "bytes_max",
-    "consumer_timeout_ms",
-    "dead_letter",
-    "dead_letter_exchange",
-    "dead_letter_routing_key",
-    "deduplication",
-    "deduplication_header",
-    "deduplication_scope",
-    "deduplication_window_ms",
-    "delay_ms",
-    "exclusive",
-    "expires_ms",
-    "fair_groups",
-    "fifo",
-    "in_flight_max",
-    "lease_ms",
-    "length_counted",
-    "length_max",
-    "limit_scope",
-    "overflow",
-    "priority_max",
-    "priority_min",
-    "priority_order",
-    "purge_interval_ms",
-    "purge_scope",
-    "rejected_may_return",
-    "retention_ms",
-    "retroactive_delay",
-    "schema_subject",
-    "send_rate_max",
-    "send_rate_scope",
-    "single_active_consumer",
-    "time_to_live_ms",
-    "track_ms",
-];
 /// The topic settings that also apply to queues.
 const TOPIC_NAMES: [&str; 2] = ["durability", "message_bytes_max"];
 /// Prefix of the settings that store client-defined metadata (labels), as in `label.KEY`.
 const LABEL: &str = "label.";
-
-const OVERFLOW: [(&str, Overflow); 4] = [
-    ("reject", Overflow::Reject),
-    ("drop-head", Overflow::DropHead),
-    ("dead-letter-head", Overflow::DeadLetterHead),
-    ("reject-dead-letter", Overflow::RejectDeadLetter),
-];
-const SCOPE: [(&str, Scope); 2] = [("queue", Scope::Queue), ("group", Scope::Group)];
-const PURGE: [(&str, PurgeScope); 2] = [("waiting", PurgeScope::Waiting), ("all", PurgeScope::All)];
-const LENGTH: [(&str, LengthCounted); 2] =
-    [("all", LengthCounted::All), ("waiting", LengthCounted::Waiting)];
-const LIMIT: [(&str, LimitScope); 2] =
-    [("stored", LimitScope::Stored), ("ready", LimitScope::Ready)];
-const DEDUPLICATION: [(&str, Deduplication); 2] =
-    [("explicit", Deduplication::Explicit), ("content", Deduplication::Content)];
-const BOOL: [(&str, bool); 2] = [("false", false), ("true", true)];
-const COUNTED: [(&str, AttemptCounter); 2] =
-    [("deliveries", AttemptCounter::Acquired), ("failures", AttemptCounter::Failed)];
-
-const ORDER: [(&str, PriorityOrder); 2] =
-    [("strict", PriorityOrder::Strict), ("weighted", PriorityOrder::Weighted)];
-
 /// Maximum characters of a value quoted in an error.
 const QUOTED_CHARS_MAX: usize = 64;
 
 /// Whether `name` is a queue setting.
 #[must_use]
 pub fn is_known(name: &str) -> bool {
-    NAMES.contains(&name) || name.starts_with(classes::PREFIX) || name.starts_with(LABEL)
+    QueueSettings::row(name).is_some()
+        || name.starts_with(classes::PREFIX)
+        || name.starts_with(LABEL)
 }
 
 /// Sets one setting. `None` resets it to its value in `defaults`.
@@ -119,70 +45,49 @@ pub fn set(
         };
         return Ok(());
     }
-    let default = show(defaults);
-    let value = value.unwrap_or_else(|| default.get(name).map_or("", String::as_str));
-    if set_backoff(&mut settings.backoff, name, value)? || set_lifecycle(settings, name, value)? {
-        return Ok(());
-    }
-    match name {
-        "attempts_counted" => settings.attempts_counted = parse_keyword(name, value, &COUNTED)?,
-        "attempts_max" => settings.attempts_max = number(name, value)?,
-        "bytes_max" => settings.bytes_max = number(name, value)?,
-        "dead_letter" => settings.dead_letter = non_empty(value),
-        "dead_letter_exchange" => settings.dead_letter_exchange = non_empty(value),
-        "dead_letter_routing_key" => settings.dead_letter_routing_key = non_empty(value),
-        "deduplication" => settings.deduplication = parse_keyword(name, value, &DEDUPLICATION)?,
-        "deduplication_header" => settings.deduplication_header = non_empty(value),
-        "schema_subject" => settings.schema_subject = non_empty(value),
-        "deduplication_window_ms" => settings.deduplication_window_ms = number(name, value)?,
-        "delay_ms" => settings.delay_ms = number(name, value)?,
-        "retroactive_delay" => settings.retroactive_delay = parse_keyword(name, value, &BOOL)?,
-        "fair_groups" => settings.fair_groups = parse_keyword(name, value, &BOOL)?,
-        "fifo" => settings.fifo = parse_keyword(name, value, &BOOL)?,
-        "in_flight_max" => settings.in_flight_max = number(name, value)?,
-        "lease_ms" => settings.lease_ms = number(name, value)?,
-        "length_max" => settings.length_max = number(name, value)?,
-        "overflow" => settings.overflow = parse_keyword(name, value, &OVERFLOW)?,
-        "priority_max" => settings.priority_max = number(name, value)?,
-        "priority_min" => settings.priority_min = number(name, value)?,
-        "priority_order" => settings.priority_order = parse_keyword(name, value, &ORDER)?,
-        "rejected_may_return" => settings.rejected_may_return = parse_keyword(name, value, &BOOL)?,
-        "deduplication_scope" => settings.deduplication_scope = parse_keyword(name, value, &SCOPE)?,
-        "length_counted" => settings.length_counted = parse_keyword(name, value, &LENGTH)?,
-        "limit_scope" => settings.limit_scope = parse_keyword(name, value, &LIMIT)?,
-        "purge_interval_ms" => settings.purge_interval_ms = number(name, value)?,
-        "purge_scope" => settings.purge_scope = parse_keyword(name, value, &PURGE)?,
-        "send_rate_max" => settings.send_rate_max = number(name, value)?,
-        "track_ms" => settings.track_ms = number(name, value)?,
-        "send_rate_scope" => settings.send_rate_scope = parse_keyword(name, value, &SCOPE)?,
-        "retention_ms" => settings.retention_ms = number(name, value)?,
-        "time_to_live_ms" => settings.time_to_live_ms = number(name, value)?,
-        _ => return Err(unknown(name)),
-    }
-    Ok(())
+    let row = QueueSettings::row(name).ok_or_else(|| unknown(name))?;
+    let text = value.map_or_else(|| row.show(defaults), str::to_owned);
+    row.parse(settings, &text).map_err(|expected| invalid_value(name, &text, &expected))
 }
 
 fn unknown(name: &str) -> Error {
-    let names = [NAMES.as_slice(), &TOPIC_NAMES].concat().join(", ");
-    let expected = format!("one of {names}, {}NAME, {LABEL}KEY", classes::PREFIX);
-    Error::invalid("setting name", quoted(name), &expected)
+    let mut names: Vec<&str> = QueueSettings::rows().iter().map(|row| row.name).collect();
+    names.sort_unstable();
+    names.extend(TOPIC_NAMES);
+    names.extend(describe_patterns().map(|it| it.name));
+    Error::invalid("setting name", quoted(name), &format!("one of {}", names.join(", ")))
 }
 
-/// Sets one of the `backoff_*` settings. Returns false if `name` is none of these.
-fn set_backoff(backoff: &mut Backoff, name: &str, value: &str) -> Result<bool, Error> {
-    match name {
-        "backoff_base_ms" => backoff.base_ms = number(name, value)?,
-        "backoff_factor" => backoff.factor_milli = milli(name, value)?,
-        "backoff_first_exponent" => backoff.first_exponent = number(name, value)?,
-        "backoff_jitter" => {
-            let milli = milli(name, value)?;
-            backoff.jitter_milli =
-                u16::try_from(milli).map_err(|_| invalid_value(name, value, "0 to 1"))?;
-        }
-        "backoff_max_ms" => backoff.max_ms = number(name, value)?,
-        _ => return Ok(false),
-    }
-    Ok(true)
+/// Describes the settings that have a fixed name, without the [topic settings](is_topic_setting).
+pub fn describe() -> Vec<Description> {
+    let defaults = QueueSettings::defaults_at(FeatureLevel::NEWEST);
+    QueueSettings::rows().iter().map(|row| row.describe(&defaults)).collect()
+}
+
+/// Describes the settings whose names have a part that the user chooses.
+pub fn describe_patterns() -> [Description; 2] {
+    let pattern = |name: &'static str, summary: &str, help: &str| Description {
+        name,
+        summary: summary.to_owned(),
+        details: String::new(),
+        help: help.to_owned(),
+        default: String::new(),
+        values: Values::Text,
+    };
+    [
+        pattern(
+            "backoff.class.NAME",
+            "The handling of failures with this error class: a backoff such as \
+             `base=1000,factor=2,max=60000`, `reject` or `no-retry`. At most 16 classes.",
+            "backoff for one error class: base=1000,factor=2,max=60000 (also first_exponent=, \
+             jitter=) | reject | no-retry; up to 16 classes",
+        ),
+        pattern(
+            "label.KEY",
+            "Free-form text that is stored with the queue. At most 256 labels and 64 KiB.",
+            "free-form text stored with the queue",
+        ),
+    ]
 }
 
 /// Checks that a `backoff_factor` in `given` has an effect, unless the maximum is given too.
@@ -224,97 +129,10 @@ pub fn keep_implied_backoff(
     }
 }
 
-/// Sets a queue setting for consumers, the circuit breaker or automatic deletion. Returns false if
-/// `name` is none of these.
-fn set_lifecycle(settings: &mut QueueSettings, name: &str, value: &str) -> Result<bool, Error> {
-    let mut breaker = settings.breaker.unwrap_or_default();
-    match name {
-        "auto_delete" => settings.auto_delete = parse_keyword(name, value, &BOOL)?,
-        "breaker_failure_rate" => {
-            let milli = milli(name, value)?;
-            breaker.failure_milli =
-                u16::try_from(milli).map_err(|_| invalid_value(name, value, "0 to 1"))?;
-        }
-        "breaker_half_open_probes" => breaker.half_open_probes = number(name, value)?,
-        "breaker_min_attempts" => breaker.min_attempts = number(name, value)?,
-        "breaker_open_ms" => breaker.open_ms = number(name, value)?,
-        "breaker_window_ms" => breaker.window_ms = number(name, value)?,
-        "consumer_timeout_ms" => {
-            let timeout_ms: i64 = number(name, value)?;
-            let default = QueueSettings::default().consumer_timeout_ms();
-            settings.consumer_timeout_ms = (timeout_ms != default).then_some(timeout_ms);
-        }
-        "exclusive" => settings.exclusive = parse_keyword(name, value, &BOOL)?,
-        "expires_ms" => {
-            let expires_ms: i64 = number(name, value)?;
-            settings.expires_ms = (expires_ms != UNLIMITED).then_some(expires_ms);
-        }
-        "single_active_consumer" => {
-            settings.single_active_consumer = parse_keyword(name, value, &BOOL)?
-        }
-        _ => return Ok(false),
-    }
-    // Store default circuit breaker settings as `None`, so that equivalent settings compare equal.
-    settings.breaker = (breaker != Breaker::default()).then_some(breaker);
-    Ok(true)
-}
-
 /// Returns all queue settings as strings, by name.
 #[must_use]
 pub fn show(settings: &QueueSettings) -> BTreeMap<String, String> {
-    let QueueSettings { backoff, .. } = settings;
-    let breaker = settings.breaker.unwrap_or_default();
-    let one = |name: &str| match name {
-        "attempts_counted" => keyword_of(&COUNTED, settings.attempts_counted),
-        "attempts_max" => settings.attempts_max.to_string(),
-        "auto_delete" => settings.auto_delete.to_string(),
-        "backoff_base_ms" => backoff.base_ms.to_string(),
-        "backoff_factor" => show_milli(backoff.factor_milli.max(1_000)),
-        "backoff_first_exponent" => backoff.first_exponent.to_string(),
-        "backoff_jitter" => show_milli(backoff.jitter_milli.into()),
-        "backoff_max_ms" => backoff.max_ms.to_string(),
-        "breaker_failure_rate" => show_milli(breaker.failure_milli.into()),
-        "breaker_half_open_probes" => breaker.half_open_probes.to_string(),
-        "breaker_min_attempts" => breaker.min_attempts.to_string(),
-        "breaker_open_ms" => breaker.open_ms.to_string(),
-        "breaker_window_ms" => breaker.window_ms.to_string(),
-        "bytes_max" => settings.bytes_max.to_string(),
-        "consumer_timeout_ms" => settings.consumer_timeout_ms().to_string(),
-        "dead_letter" => settings.dead_letter.clone().unwrap_or_default(),
-        "dead_letter_exchange" => settings.dead_letter_exchange.clone().unwrap_or_default(),
-        "dead_letter_routing_key" => settings.dead_letter_routing_key.clone().unwrap_or_default(),
-        "deduplication" => keyword_of(&DEDUPLICATION, settings.deduplication),
-        "deduplication_header" => settings.deduplication_header.clone().unwrap_or_default(),
-        "schema_subject" => settings.schema_subject.clone().unwrap_or_default(),
-        "deduplication_window_ms" => settings.deduplication_window_ms.to_string(),
-        "delay_ms" => settings.delay_ms.to_string(),
-        "fair_groups" => settings.fair_groups.to_string(),
-        "exclusive" => settings.exclusive.to_string(),
-        "expires_ms" => settings.expires_ms.unwrap_or(UNLIMITED).to_string(),
-        "fifo" => settings.fifo.to_string(),
-        "in_flight_max" => settings.in_flight_max.to_string(),
-        "lease_ms" => settings.lease_ms.to_string(),
-        "length_max" => settings.length_max.to_string(),
-        "overflow" => keyword_of(&OVERFLOW, settings.overflow),
-        "priority_max" => settings.priority_max.to_string(),
-        "priority_min" => settings.priority_min.to_string(),
-        "priority_order" => keyword_of(&ORDER, settings.priority_order),
-        "rejected_may_return" => keyword_of(&BOOL, settings.rejected_may_return),
-        "deduplication_scope" => keyword_of(&SCOPE, settings.deduplication_scope),
-        "length_counted" => keyword_of(&LENGTH, settings.length_counted),
-        "limit_scope" => keyword_of(&LIMIT, settings.limit_scope),
-        "purge_interval_ms" => settings.purge_interval_ms.to_string(),
-        "purge_scope" => keyword_of(&PURGE, settings.purge_scope),
-        "send_rate_max" => settings.send_rate_max.to_string(),
-        "send_rate_scope" => keyword_of(&SCOPE, settings.send_rate_scope),
-        "retention_ms" => settings.retention_ms.to_string(),
-        "retroactive_delay" => settings.retroactive_delay.to_string(),
-        "single_active_consumer" => settings.single_active_consumer.to_string(),
-        "time_to_live_ms" => settings.time_to_live_ms.to_string(),
-        "track_ms" => settings.track_ms.to_string(),
-        _ => unreachable!("every name in NAMES has a match arm"),
-    };
-    let named = NAMES.iter().map(|name| ((*name).to_owned(), one(name)));
+    let named = QueueSettings::rows().iter().map(|row| (row.name.to_owned(), row.show(settings)));
     let labels = settings.labels.iter().map(|(key, text)| (format!("{LABEL}{key}"), text.clone()));
     named.chain(classes::show(settings)).chain(labels).collect()
 }
@@ -333,53 +151,6 @@ pub fn show_all(settings: &Settings, queue: &QueueSettings) -> BTreeMap<String, 
     all
 }
 
-/// Maps an empty string to `None`.
-fn non_empty(value: &str) -> Option<String> {
-    (!value.is_empty()).then(|| value.to_owned())
-}
-
-/// Parses an integer. Settings in milliseconds or bytes, as shown by their name, may have a unit.
-pub(crate) fn number<T>(name: &str, value: &str) -> Result<T, Error>
-where
-    T: FromStr + TryFrom<i64>,
-{
-    if let Some(unit) = Unit::of(name) {
-        return quantity(unit, name, value);
-    }
-    value.parse().map_err(|_| invalid_value(name, value, "an integer within the allowed range"))
-}
-
-/// Parses milliseconds or bytes, with an optional unit.
-pub(crate) fn quantity<T: TryFrom<i64>>(unit: Unit, name: &str, value: &str) -> Result<T, Error> {
-    let parsed = unit.parse(value).and_then(|number| T::try_from(number).ok());
-    parsed.ok_or_else(|| {
-        let expected = format!("an integer within the allowed range ({})", unit.examples());
-        invalid_value(name, value, &expected)
-    })
-}
-
-/// Parses a number with up to three decimals into thousandths.
-pub(crate) fn milli(name: &str, value: &str) -> Result<u32, Error> {
-    let expected = "a number with at most three decimals, such as 1.5";
-    let (whole, rest) = value.split_once('.').unwrap_or((value, ""));
-    let digits = rest.len() <= 3 && rest.bytes().all(|byte| byte.is_ascii_digit());
-    let parsed = digits.then(|| format!("{whole}{rest:0<3}").parse::<u32>().ok()).flatten();
-    parsed.filter(|_| !whole.is_empty()).ok_or_else(|| invalid_value(name, value, expected))
-}
-
-pub(crate) fn show_milli(milli: u32) -> String {
-    let text = format!("{}.{:03}", milli / 1_000, milli % 1_000);
-    text.trim_end_matches('0').trim_end_matches('.').to_owned()
-}
-
-fn parse_keyword<T: Copy>(name: &str, value: &str, words: &[(&str, T)]) -> Result<T, Error> {
-    let found = words.iter().find(|(word, _)| *word == value);
-    found.map(|(_, meaning)| *meaning).ok_or_else(|| {
-        let known: Vec<&str> = words.iter().map(|(word, _)| *word).collect();
-        invalid_value(name, value, &known.join(" or "))
-    })
-}
-
 pub(crate) fn invalid_value(name: &str, value: &str, expected: &str) -> Error {
     Error::invalid(&format!("setting {name}"), quoted(value), expected)
 }
@@ -390,8 +161,10 @@ fn quoted(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use kontiki_state::catalog::FeatureLevel;
-    use kontiki_state::queue::Retry;
+    use kontiki_state::queue::{
+        AttemptCounter, Breaker, Deduplication, LengthCounted, LimitScope, Overflow, PriorityOrder,
+        PurgeScope, Retry, Scope,
+    };
 
     use super::*;
 
@@ -445,7 +218,8 @@ mod tests {
             set(&mut read, &name, Some(&value), &defaults).unwrap();
         }
         assert_eq!(read, settings);
-        for name in NAMES.into_iter().chain(["backoff.class.poison", "label.team"]) {
+        let names = QueueSettings::rows().iter().map(|row| row.name);
+        for name in names.chain(["backoff.class.poison", "label.team"]) {
             set(&mut read, name, None, &defaults).unwrap();
         }
         assert_eq!(show(&read), show(&defaults));

@@ -10,7 +10,8 @@ use kontiki_state::settings::{
     Settings, TimestampType, UNLIMITED, Unit,
 };
 pub use kontiki_state::settings::{
-    KafkaConfigs, MESSAGE_BYTES_MAX_MAX, MESSAGE_BYTES_MAX_MIN, kafka_config_bytes_max,
+    Description, KafkaConfigs, MESSAGE_BYTES_MAX_MAX, MESSAGE_BYTES_MAX_MIN, Values,
+    kafka_config_bytes_max,
 };
 
 /// Maximum characters of a value or name quoted in an error.
@@ -254,7 +255,7 @@ fn parse_keyword<T: Copy>(name: SettingName, text: &str, words: &[(&str, T)]) ->
     })
 }
 
-pub(crate) fn keyword_of<T: Copy + PartialEq>(words: &[(&str, T)], value: T) -> String {
+fn keyword_of<T: Copy + PartialEq>(words: &[(&str, T)], value: T) -> String {
     let found = words.iter().find(|(_, known)| *known == value);
     found.map(|(word, _)| (*word).to_owned()).expect("the table lists every value")
 }

@@ -9,11 +9,12 @@ use crate::rejection::Rejection;
 use crate::settings::{CleanupPolicy, Overrides, SettingName};
 
 impl QueueSettings {
-    /// Checks that a cluster at `level` can have a queue with these settings.
+    /// Checks that a cluster at `level` can have a queue with these settings, for the levels up to
+    /// the floor. Newer settings name their level in their row.
     ///
     /// # Errors
     /// [`Rejection::InvalidArgument`] for the first setting that needs a higher level.
-    pub(crate) fn check_level(&self, level: FeatureLevel) -> Result<(), Rejection> {
+    pub(crate) fn check_legacy_level(&self, level: FeatureLevel) -> Result<(), Rejection> {
         let (queue, exchange) = (self.dead_letter.as_deref(), self.dead_letter_exchange.as_deref());
         let for_gateways = [
             ("label", !self.labels.is_empty()),

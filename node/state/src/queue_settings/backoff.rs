@@ -5,11 +5,31 @@ use minicbor::{Decode, Encode};
 use super::{SPAN_MS_MAX, check_range};
 use crate::level::FeatureLevel;
 use crate::rejection::Rejection;
+use crate::settings::format::{Format, Range, Values, parse_thousandths, show_thousandths};
 
 /// Maximum jitter, in thousandths.
 const JITTER_MAX: u16 = 1_000;
 /// Maximum backoff factor (100), in thousandths.
 const FACTOR_MAX: u32 = 100_000;
+/// Upper bound of `first_exponent`.
+pub(super) const EXPONENT_MAX: i64 = 64;
+
+/// The format of [`Backoff::factor_milli`]. [`Backoff::validate`] checks its range.
+pub(super) struct Factor;
+
+impl Format<u32> for Factor {
+    fn parse(&self, _name: &str, text: &str) -> Result<u32, String> {
+        parse_thousandths(text)
+    }
+
+    fn show(&self, value: &u32) -> String {
+        show_thousandths((*value).max(1_000))
+    }
+
+    fn values(&self) -> Values {
+        Values::Decimals(Range::new(1, i64::from(FACTOR_MAX / 1_000)))
+    }
+}
 
 /// The redelivery delay after the n-th failure: `min(max, base * factor^(n - 1 + first_exponent)) *
 /// (1 ± jitter)`, but at least `base`.
@@ -50,7 +70,7 @@ impl Backoff {
             let factor = i64::from(factor_milli);
             check_range(&format!("{name}.factor_milli"), factor, 1_000, i64::from(FACTOR_MAX))?;
         }
-        check_range(&format!("{name}.first_exponent"), i64::from(first_exponent), 0, 64)?;
+        check_range(&format!("{name}.first_exponent"), i64::from(first_exponent), 0, EXPONENT_MAX)?;
         check_range(&format!("{name}.max_ms"), max_ms, 0, SPAN_MS_MAX)?;
         check_range(
             &format!("{name}.jitter_milli"),

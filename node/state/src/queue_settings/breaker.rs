@@ -3,15 +3,15 @@
 
 use minicbor::{Decode, Encode};
 
-use super::{SPAN_MS_MAX, check_range};
+use super::{QueueSettings, SPAN_MS_MAX, check_range};
 use crate::rejection::Rejection;
 
 /// Maximum window: one hour.
-const WINDOW_MS_MAX: i64 = 3_600_000;
+pub(super) const WINDOW_MS_MAX: i64 = 3_600_000;
 /// Maximum number of trial deliveries that a half-open circuit breaker can be set to make.
-const PROBES_MAX: u32 = 10_000;
+pub(super) const PROBES_MAX: i64 = 10_000;
 /// Upper bound of `min_attempts`.
-const ATTEMPTS_MAX: u32 = 1_000_000;
+pub(super) const ATTEMPTS_MAX: i64 = 1_000_000;
 
 /// A circuit breaker: delivery pauses when too large a share of the attempts has failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
@@ -52,8 +52,18 @@ impl Breaker {
         let Self { window_ms, failure_milli, min_attempts, open_ms, half_open_probes } = *self;
         check_range("breaker.window_ms", window_ms, 1, WINDOW_MS_MAX)?;
         check_range("breaker.failure_rate (in thousandths)", failure_milli.into(), 0, 1_000)?;
-        check_range("breaker.min_attempts", min_attempts.into(), 1, ATTEMPTS_MAX.into())?;
+        check_range("breaker.min_attempts", min_attempts.into(), 1, ATTEMPTS_MAX)?;
         check_range("breaker.open_ms", open_ms, 1, SPAN_MS_MAX)?;
-        check_range("breaker.half_open_probes", half_open_probes.into(), 1, PROBES_MAX.into())
+        check_range("breaker.half_open_probes", half_open_probes.into(), 1, PROBES_MAX)
+    }
+}
+
+impl QueueSettings {
+    /// Changes the circuit breaker. The default is stored as `None`, so that equivalent settings
+    /// compare equal.
+    pub(super) fn change_breaker(&mut self, change: impl FnOnce(&mut Breaker)) {
+        let mut breaker = self.breaker.unwrap_or_default();
+        change(&mut breaker);
+        self.breaker = (breaker != Breaker::default()).then_some(breaker);
     }
 }

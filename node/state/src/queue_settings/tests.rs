@@ -1,4 +1,5 @@
 use super::*;
+use crate::settings::Values;
 
 /// The last level at which a delay can be below its base.
 const UNFLOORED: FeatureLevel = FeatureLevel::REACQUIRED_LEASES;
@@ -202,4 +203,62 @@ fn schema_subject_needs_its_feature_level_in_queues_and_topics() {
         assert_eq!(queue.check_level(level).is_ok(), is_allowed);
         assert_eq!(topic.check_level(level).is_ok(), is_allowed);
     }
+}
+
+#[test]
+fn a_new_setting_names_its_feature_level() {
+    let without = QueueSettings::rows().iter().filter(|row| row.level == FeatureLevel::OLDEST);
+    // `legacy` checks the levels of the settings of release 0.3.0.
+    assert_eq!(without.count(), 47, "give the new row in table.rs a `level`");
+}
+
+#[test]
+fn below_its_level_a_setting_must_have_its_default() {
+    let row = Row { level: FeatureLevel::NEWEST, ..*QueueSettings::row("lease_ms").unwrap() };
+    let changed = QueueSettings { lease_ms: 1, ..QueueSettings::default() };
+    assert_eq!(QueueSettings::default().check_row_level(&row, FeatureLevel::FLOOR), Ok(()));
+    assert_eq!(changed.check_row_level(&row, FeatureLevel::NEWEST), Ok(()));
+    let message = changed.check_row_level(&row, FeatureLevel::FLOOR).unwrap_err().to_string();
+    assert!(message.contains("for this value of lease_ms"), "{message}");
+}
+
+#[test]
+fn every_setting_accepts_the_values_that_it_describes() {
+    // With these settings, no rule between settings narrows a range.
+    let base = QueueSettings {
+        priority_max: 255,
+        limit_scope: LimitScope::Ready,
+        ..QueueSettings::default()
+    };
+    for row in QueueSettings::rows() {
+        let with = |text: &str| {
+            let mut settings = base.clone();
+            row.parse(&mut settings, text).ok().map(|()| settings)
+        };
+        let is_valid = |text: &str| with(text).is_some_and(|it| it.validate().is_ok());
+        match row.describe(&base).values {
+            Values::Keywords(words) => {
+                for word in words {
+                    assert_eq!(row.show(&with(word).unwrap()), word, "{}", row.name);
+                }
+            }
+            Values::Integers(range) | Values::Decimals(range) => {
+                let (min, max) = (i128::from(range.min), i128::from(range.max));
+                let values = [min, max, max + 1, -1, -2].map(|it| is_valid(&it.to_string()));
+                let expected = [true, true, false, range.allows_unlimited, false];
+                assert_eq!(values, expected, "{}", row.name);
+            }
+            Values::Text => assert_eq!(row.show(&with("a").unwrap()), "a", "{}", row.name),
+        }
+    }
+}
+
+#[test]
+fn a_doc_comment_has_the_summary_the_details_and_the_default_help() {
+    let row = Row { help: "", ..*QueueSettings::row("length_max").unwrap() };
+    let description = row.describe(&QueueSettings::default());
+    assert_eq!(description.summary, "The most messages that the queue holds; see `overflow`.");
+    assert!(description.details.starts_with("All unsettled messages count"), "{description:?}");
+    let help = "The most messages that the queue holds; see overflow. Default: -1.";
+    assert_eq!(description.help, help);
 }

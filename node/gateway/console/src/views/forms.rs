@@ -1,10 +1,10 @@
 //! The data of forms: the settings of topics and queues, and the schemas of a destination.
 
+mod layout;
 mod settings;
 
 use std::collections::BTreeMap;
 
-use kontiki_broker::queues::QueueSettings;
 use kontiki_broker::schemas::writing::Part;
 use kontiki_broker::topics::{queue_settings, settings as topic_settings};
 use kontiki_broker::{Error, FeatureLevel};
@@ -27,16 +27,13 @@ fn fields(request: &ViewRequest<'_>) -> Result<String, Error> {
     }
     let mut overrides = topic_settings::parse(&BTreeMap::new())?;
     overrides.keep_by_default(FeatureLevel::NEWEST);
-    let topic = overrides.effective();
-    let (defaults, common, others) = match request.params()? {
-        Params::Topic => (topic_settings::show(&topic), settings::TOPIC_COMMON, settings::TOPIC),
-        Params::Queue => {
-            let queue = QueueSettings::defaults_at(FeatureLevel::NEWEST);
-            (queue_settings::show_all(&topic, &queue), settings::QUEUE_COMMON, settings::QUEUE)
-        }
+    let defaults = topic_settings::show(&overrides.effective());
+    let (mut rows, common, others) = match request.params()? {
+        Params::Topic => (Vec::new(), settings::TOPIC_COMMON, settings::TOPIC),
+        Params::Queue => (layout::QUEUE.fields(queue_settings::describe()), &[][..], &[][..]),
     };
     let all = common.iter().chain(others).chain(settings::SHARED).enumerate();
-    let rows = all.map(|(index, (name, choices, description))| {
+    rows.extend(all.map(|(index, (name, choices, description))| {
         json!({
             "name": name,
             "description": description,
@@ -44,8 +41,8 @@ fn fields(request: &ViewRequest<'_>) -> Result<String, Error> {
             "choices": choices.split_whitespace().collect::<Vec<_>>(),
             "is_common": index < common.len(),
         })
-    });
-    json(&rows.collect::<Vec<_>>())
+    }));
+    json(&rows)
 }
 
 /// Returns the schemas with which a message for a topic or queue can be encoded.
