@@ -135,6 +135,7 @@ nav:
   - Reference:
       - reference/commands.md
       - reference/settings.md
+      - reference/topic-settings.md
       - reference/queue-settings.md
       - reference/errors.md
       - reference/metrics.md

@@ -20,8 +20,8 @@ SETTINGS = f"""# Node settings
 
 This page lists every setting of a node, by its section of the configuration file.
 [Configuration](../operate/configuration.md) explains how to set them, and `kontiki config print`
-shows the values in effect. Topics and [queues](queue-settings.md) have their own
-settings.
+shows the values in effect. [Topics](topic-settings.md) and [queues](queue-settings.md) have their
+own settings.
 
 Durations are in milliseconds and sizes in bytes. A quoted value may have a unit, such as `"30s"` or
 `"64MiB"`. Ranges include both ends."""
@@ -33,7 +33,16 @@ QUEUE_SETTINGS = f"""# Queue settings
 
 Pass `--set NAME=VALUE` to `kontiki queue create` or `kontiki queue alter`. The
 [queue reference](queues.md) explains how the settings work together. A queue also has the
-topic settings `durability` and `message_bytes_max`.
+[topic settings](topic-settings.md) `durability` and `message_bytes_max`.
+
+{UNITS}"""
+TOPIC_SETTINGS = f"""# Topic settings
+
+{NOTICE}
+
+Pass `--set NAME=VALUE` to `kontiki topic create` or `kontiki topic alter`. The
+[topic reference](topics.md) explains how the settings work together. Kafka's tools use
+[different names](kafka-tools.md#topic-settings).
 
 {UNITS}"""
 COMMANDS = f"""# Commands
@@ -215,6 +224,7 @@ def main() -> int:
     performance = (pages.DOCS / "concepts/performance.md").read_text()
     contents = {
         "reference/settings.md": "\n\n".join(settings()),
+        "reference/topic-settings.md": "\n\n".join(object_settings("topic", TOPIC_SETTINGS)),
         "reference/queue-settings.md": "\n\n".join(object_settings("queue", QUEUE_SETTINGS)),
         "reference/commands.md": "\n\n".join(commands()),
         "concepts/performance.svg": "\n".join(chart.elements(performance)),

@@ -1,6 +1,6 @@
 //! Presents the tables of settings: as lists in `--help`, and as JSON for the manual.
 
-use kontiki_broker::topics::queue_settings;
+use kontiki_broker::topics::{queue_settings, settings as topic_settings};
 use kontiki_state::settings::{Description, Range, Values};
 use serde_json::{Value, json};
 
@@ -57,6 +57,45 @@ const QUEUE_ORDER: &[&str] = &[
     "track_ms",
 ];
 
+/// Like [`QUEUE_ORDER`], for topics.
+const TOPIC_ORDER: &[&str] = &[
+    "retention_ms",
+    "retention_bytes",
+    "message_bytes_max",
+    "durability",
+    "compression",
+    "timestamp_type",
+    "timestamp_ahead_ms_max, timestamp_behind_ms_max",
+    "cleanup_policy",
+    "producers_max",
+    "producer_expiry_ms",
+    "event_store",
+    "schema_subject",
+];
+/// The topic settings in the section for compacted topics.
+const COMPACTION_ORDER: &[&str] = &[
+    "delete_retention_ms",
+    "compaction_lag_ms_min",
+    "compaction_lag_ms_max",
+    "compaction_spares_recent",
+    "dirty_ratio_min",
+    "lookups",
+];
+/// The column at which descriptions start in that section.
+const COMPACTION_COLUMN: usize = 25;
+
+/// Returns the list of settings in the help of `topic create` and `topic alter`.
+pub(super) fn topic_help() -> String {
+    let all = topic_settings::describe();
+    let others = unlisted(&all, &[TOPIC_ORDER, COMPACTION_ORDER].concat());
+    let mut lines = vec![heading("12h, 7d")];
+    lines.extend(entries(&all, TOPIC_ORDER, COLUMN));
+    lines.extend(entries(&all, &others, COLUMN));
+    lines.push("\nSettings of compacted topics:".to_owned());
+    lines.extend(entries(&all, COMPACTION_ORDER, COMPACTION_COLUMN));
+    lines.join("\n")
+}
+
 /// Returns the list of settings in the help of `queue create` and `queue alter`.
 pub(super) fn queue_help() -> String {
     let all = queue_descriptions();
@@ -71,7 +110,8 @@ pub(super) fn queue_help() -> String {
 /// Prints the tables as JSON, from which `scripts/docs generate` writes the manual's pages.
 pub fn print_tables() -> Result<(), CommandError> {
     let table = |all: Vec<Description>| all.iter().map(to_json).collect::<Value>();
-    output::json(&json!({ "queue": table(queue_descriptions()) }))
+    let (queue, topic) = (table(queue_descriptions()), table(topic_settings::describe()));
+    output::json(&json!({ "queue": queue, "topic": topic }))
 }
 
 fn queue_descriptions() -> Vec<Description> {

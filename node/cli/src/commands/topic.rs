@@ -9,44 +9,16 @@ use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use super::output::{self, counted, line};
+use super::settings::topic_help;
 use super::{CommandError, Globals, lookup, moves};
 
 const MIRRORS_TIMEOUT: Duration = Duration::from_secs(2);
-
-const SETTINGS: &str = "\
-Settings (durations in milliseconds or with a unit: 12h, 7d; sizes in bytes or with a unit: 64MiB):
-  retention_ms        delete batches older than this; -1: never (default, but 7 days for topics
-                      that Kafka clients or releases before 0.4.0 have created)
-  retention_bytes     delete the oldest batches if a partition exceeds this; -1: unlimited (default)
-  message_bytes_max   maximum size of a record batch (default 1048588, at most 67108864)
-  durability          quorum-fsync (default) | quorum-memory | leader
-  compression         producer (default: as sent) | none | gzip | snappy | lz4 | zstd
-  timestamp_type      create-time (default) | log-append-time
-  timestamp_ahead_ms_max, timestamp_behind_ms_max
-                      how far a timestamp may be ahead of or behind the append time; -1: unlimited
-                      (default: 1 hour ahead, unlimited behind)
-  cleanup_policy      delete (default) | compact (keep the newest record per key) | compact,delete
-                      | none (keep all records)
-  producers_max       idempotent producers whose state a partition keeps (default 5000)
-  producer_expiry_ms  expire an idempotent producer after this idle time (default 604800000)
-  event_store         true: an event store, see `kontiki event`; only at creation (default false)
-  schema_subject      refuse values that do not match this subject, see `kontiki schema`
-
-Settings of compacted topics:
-  delete_retention_ms    keep tombstones (null values) this long (default 86400000, 1 day)
-  compaction_lag_ms_min  do not compact records newer than this (default 0)
-  compaction_lag_ms_max  compact once an uncompacted record is this old; -1: unlimited (default)
-  compaction_spares_recent
-                         true: spare the newest records, like Kafka's active segment (default
-                         false, but true for topics that Kafka clients create)
-  dirty_ratio_min        compact once this fraction of a partition is uncompacted (default 0.5)
-  lookups                true: index keys for `topic get` and `topic list-keys` (default false)";
 
 /// Subcommands of `kontiki topic`.
 #[derive(Debug, Subcommand)]
 pub enum TopicCommand {
     /// Create a topic
-    #[command(after_long_help = SETTINGS)]
+    #[command(after_long_help = topic_help())]
     Create(CreateArgs),
     /// List topics
     List {
@@ -60,7 +32,7 @@ pub enum TopicCommand {
         topic: String,
     },
     /// Change a topic's settings
-    #[command(after_long_help = SETTINGS)]
+    #[command(after_long_help = topic_help())]
     Alter(AlterArgs),
     /// Delete a topic and all its records
     Delete {

@@ -3,15 +3,13 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::LazyLock;
 
-use kontiki_state::settings::Unit;
+use kontiki_broker::topics::{queue_settings, settings as topic_settings};
+use kontiki_state::settings::{Unit, Values};
 use serde::de::{self, DeserializeSeed, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
-
-/// The settings with fractions. Elsewhere, the number 1.10 would silently become the text "1.1".
-const FRACTIONS: [&str; 4] =
-    ["backoff_factor", "backoff_jitter", "breaker_failure_rate", "dirty_ratio_min"];
 
 /// Maximum length of the name of a nested map.
 const TABLE_NAME_BYTES_MAX: usize = 255;
@@ -61,6 +59,17 @@ impl<'de> Deserialize<'de> for Texts {
     }
 }
 
+/// Whether the setting `name` takes a number with decimals. Elsewhere, the number 1.10 would
+/// silently become the text "1.1".
+fn has_decimals(name: &str) -> bool {
+    // A file can have thousands of such numbers.
+    static NAMES: LazyLock<Vec<&str>> = LazyLock::new(|| {
+        let all = queue_settings::describe().into_iter().chain(topic_settings::describe());
+        all.filter(|it| matches!(it.values, Values::Decimals(_))).map(|it| it.name).collect()
+    });
+    NAMES.as_slice().contains(&name)
+}
+
 /// Reads the value or nested map with this name, or else the whole map.
 struct Entry<'a> {
     map: &'a mut Map,
@@ -108,7 +117,7 @@ impl<'de> Visitor<'de> for Entry<'_> {
     }
 
     fn visit_f64<E: de::Error>(self, value: f64) -> Result<(), E> {
-        if !self.name.as_deref().is_some_and(|name| FRACTIONS.contains(&name)) {
+        if !self.name.as_deref().is_some_and(has_decimals) {
             return Err(E::invalid_type(de::Unexpected::Float(value), &self));
         }
         self.visit_str(&value.to_string())

@@ -60,7 +60,7 @@ impl Overrides {
         }
         let policy = self.cleanup_policy.map(|it| (SettingName::CleanupPolicy, it.level()));
         let set = SettingName::ALL.into_iter().filter(|name| self.is_set(*name));
-        for (name, needed) in policy.into_iter().chain(set.map(|name| (name, name.level()))) {
+        for (name, needed) in policy.into_iter().chain(set.map(|name| (name, name.row().level))) {
             level.require(needed, format_args!("this value of {name}"))?;
         }
         Ok(())
@@ -74,24 +74,6 @@ impl CleanupPolicy {
             Self::Delete => FeatureLevel::OLDEST,
             Self::Compact | Self::CompactAndDelete => FeatureLevel::COMPACTION,
             Self::None => FeatureLevel::KAFKA_TOPIC_SETTINGS,
-        }
-    }
-}
-
-impl SettingName {
-    /// Returns the feature level that introduces the setting. Releases that do not support that
-    /// level cannot decode the name.
-    fn level(self) -> FeatureLevel {
-        if self < Self::DeleteRetentionMs {
-            FeatureLevel::OLDEST
-        } else if self < Self::EventStore {
-            FeatureLevel::COMPACTION
-        } else if self < Self::SchemaSubject {
-            FeatureLevel::EVENTS
-        } else if self < Self::CompactionSparesRecent {
-            FeatureLevel::SCHEMAS
-        } else {
-            FeatureLevel::KAFKA_TOPIC_SETTINGS
         }
     }
 }

@@ -1,8 +1,8 @@
-//! The bounds of each setting, and the combinations that are refused.
+//! The check of each setting's range, and the combinations that are refused.
 
+use super::format::OutOfRange;
 use super::{
-    Compression, CompressionPolicy, Durability, Ratio, SettingName, Settings, TimestampType,
-    UNLIMITED,
+    Compression, CompressionPolicy, Durability, SettingName, Settings, TimestampType, UNLIMITED,
 };
 use crate::name::check_long_name;
 use crate::rejection::Rejection;
@@ -15,44 +15,14 @@ pub const MESSAGE_BYTES_MAX_MAX: i64 = 64 << 20;
 /// destination's `message_bytes_max` does not apply, because the messages were already accepted
 /// once.
 pub const TRANSFER_BYTES_MAX: u32 = (64 << 20) + (32 << 10);
-/// Lower bound of `producer_expiry_ms`: below it, a briefly idle producer would lose its sequence
-/// state.
-const PRODUCER_EXPIRY_MS_MIN: i64 = 60_000;
-/// Upper bound of `producers_max`: each producer's last append time is kept in memory.
-const PRODUCERS_MAX_MAX: i64 = 50_000;
 
 pub(super) fn validate(settings: &Settings) -> Result<(), Rejection> {
-    let limit = i64::MAX;
-    check_range(SettingName::RetentionMs, settings.retention_ms, UNLIMITED, limit)?;
-    check_range(SettingName::RetentionBytes, settings.retention_bytes, UNLIMITED, limit)?;
-    check_range(
-        SettingName::MessageBytesMax,
-        i64::from(settings.message_bytes_max),
-        MESSAGE_BYTES_MAX_MIN,
-        MESSAGE_BYTES_MAX_MAX,
-    )?;
-    check_range(
-        SettingName::ProducerExpiryMs,
-        settings.producer_expiry_ms,
-        PRODUCER_EXPIRY_MS_MIN,
-        limit,
-    )?;
-    check_range(
-        SettingName::ProducersMax,
-        i64::from(settings.producers_max),
-        1,
-        PRODUCERS_MAX_MAX,
-    )?;
-    let ahead = settings.timestamp_ahead_ms_max;
-    check_range(SettingName::TimestampAheadMsMax, ahead, UNLIMITED, limit)?;
-    let behind = settings.timestamp_behind_ms_max;
-    check_range(SettingName::TimestampBehindMsMax, behind, UNLIMITED, limit)?;
-    check_range(SettingName::DeleteRetentionMs, settings.delete_retention_ms, 0, limit)?;
-    let ratio = i64::from(settings.dirty_ratio_min.0);
-    check_range(SettingName::DirtyRatioMin, ratio, 0, i64::from(Ratio::ONE.0))?;
+    for name in SettingName::ALL {
+        if let Err(OutOfRange { value, range }) = name.row().field.check(settings) {
+            return Err(Rejection::InvalidSetting { name, value, min: range.min, max: range.max });
+        }
+    }
     let (lag_min, lag_max) = (settings.compaction_lag_ms_min, settings.compaction_lag_ms_max);
-    check_range(SettingName::CompactionLagMsMin, lag_min, 0, limit)?;
-    check_range(SettingName::CompactionLagMsMax, lag_max, UNLIMITED, limit)?;
     if (0..lag_min).contains(&lag_max) {
         let expected = format!("at least the value of setting compaction_lag_ms_min ({lag_min})");
         return Err(Rejection::invalid("setting compaction_lag_ms_max", lag_max, &expected));
@@ -101,13 +71,5 @@ fn check_event_store(settings: &Settings) -> Result<(), Rejection> {
             Err(Rejection::invalid(&format!("setting {name}"), value, expected))
         }
         None => Ok(()),
-    }
-}
-
-fn check_range(name: SettingName, value: i64, min: i64, max: i64) -> Result<(), Rejection> {
-    if (min..=max).contains(&value) {
-        Ok(())
-    } else {
-        Err(Rejection::InvalidSetting { name, value, min, max })
     }
 }

@@ -4,7 +4,7 @@
 use std::fmt::Display;
 use std::str::FromStr;
 
-use super::{UNLIMITED, Unit};
+use super::{Ratio, UNLIMITED, Unit};
 use crate::rejection::Rejection;
 
 /// The values that a setting accepts, for forms and the manual.
@@ -128,6 +128,41 @@ impl Format<i64> for Limit {
     }
 }
 
+/// Like [`Integer`], but parsing already refuses a value outside the range, as topics do.
+pub(crate) struct Bounded(pub(crate) i64, pub(crate) i64);
+
+impl<T> Format<T> for Bounded
+where
+    T: Copy + Display + TryFrom<i64> + Into<i64>,
+{
+    fn parse(&self, name: &str, text: &str) -> Result<T, String> {
+        let unit = Unit::of(name);
+        let number: Option<i64> = unit.map_or_else(|| text.parse().ok(), |unit| unit.parse(text));
+        let number = number.filter(|number| (self.0..=self.1).contains(number));
+        number.and_then(|number| T::try_from(number).ok()).ok_or_else(|| {
+            let expected = match (self.0, self.1) {
+                (UNLIMITED, i64::MAX) => "an integer of at least 0, or -1 for no limit".to_owned(),
+                (min, i64::MAX) => format!("an integer of at least {min}"),
+                (min, max) => format!("an integer from {min} to {max}"),
+            };
+            let unit = unit.map(|unit| format!(" ({})", unit.examples())).unwrap_or_default();
+            format!("{expected}{unit}")
+        })
+    }
+
+    fn show(&self, value: &T) -> String {
+        value.to_string()
+    }
+
+    fn values(&self) -> Values {
+        Values::Integers(Range::new(self.0, self.1))
+    }
+
+    fn check(&self, value: &T) -> Result<(), OutOfRange> {
+        Range::new(self.0, self.1).check((*value).into())
+    }
+}
+
 /// An integer from `min` to `max`, or the value `none`, which is stored as `None`.
 pub(crate) struct Optional {
     pub(crate) min: i64,
@@ -173,6 +208,27 @@ impl Format<u16> for Share {
 
     fn check(&self, value: &u16) -> Result<(), OutOfRange> {
         Range::new(0, 1_000).check(i64::from(*value))
+    }
+}
+
+/// A number from 0 to 1, stored as a [`Ratio`].
+pub(crate) struct Fraction;
+
+impl Format<Ratio> for Fraction {
+    fn parse(&self, _name: &str, text: &str) -> Result<Ratio, String> {
+        Ratio::parse(text).ok_or_else(|| "a number from 0 to 1".to_owned())
+    }
+
+    fn show(&self, value: &Ratio) -> String {
+        value.to_string()
+    }
+
+    fn values(&self) -> Values {
+        Values::Decimals(Range::new(0, 1))
+    }
+
+    fn check(&self, value: &Ratio) -> Result<(), OutOfRange> {
+        Range::new(0, i64::from(Ratio::ONE.0)).check(i64::from(value.0))
     }
 }
 

@@ -12,10 +12,11 @@ pub struct Row<R: 'static, W: 'static = R> {
     pub(crate) doc: &'static str,
     pub(crate) field: &'static dyn AnyField<R, W>,
     /// The text in `--help` instead of the summary, or empty. `{default}` stands for the default.
+    /// Long lines are wrapped.
     pub(crate) help: &'static str,
     /// The feature level that introduces the setting.
     pub(crate) level: FeatureLevel,
-    /// Whether the setting cannot be changed after creation.
+    /// Whether a queue refuses a change of the setting. Topics do not use it.
     pub(crate) is_fixed: bool,
 }
 

@@ -162,3 +162,21 @@ fn no_cleanup_and_long_replica_lists_need_feature_level_9() {
         assert_eq!(overrides.check_kafka_configs(level).is_ok(), is_valid);
     }
 }
+
+#[test]
+fn names_are_listed_in_the_order_of_their_stored_numbers() {
+    let numbers = SettingName::ALL.map(|name| {
+        let number: u32 = minicbor::decode(&minicbor::to_vec(name).unwrap()).unwrap();
+        number
+    });
+    assert!(numbers.is_sorted(), "{numbers:?}");
+    assert_eq!(SettingName::ALL[17], SettingName::SchemaSubject);
+}
+
+#[test]
+fn a_new_setting_names_its_feature_level() {
+    for name in SettingName::ALL {
+        let is_original = name < SettingName::DeleteRetentionMs;
+        assert_eq!(name.row().level == FeatureLevel::OLDEST, is_original, "{name}");
+    }
+}

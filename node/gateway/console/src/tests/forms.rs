@@ -23,7 +23,7 @@ async fn forms_have_every_setting_with_its_default_and_its_keywords() {
                 pairs.sort();
                 pairs
             });
-        assert_eq!(described, actual, "update views/forms/settings.rs");
+        assert_eq!(described, actual, "{kind}");
         for row in form.as_array().unwrap() {
             let (name, usual) = (row["name"].as_str().unwrap(), QueueSettings::default());
             for choice in row["choices"].as_array().unwrap().iter().map(|it| it.as_str().unwrap()) {

@@ -1,13 +1,10 @@
 //! The data of forms: the settings of topics and queues, and the schemas of a destination.
 
 mod layout;
-mod settings;
 
-use std::collections::BTreeMap;
-
+use kontiki_broker::Error;
 use kontiki_broker::schemas::writing::Part;
 use kontiki_broker::topics::{queue_settings, settings as topic_settings};
-use kontiki_broker::{Error, FeatureLevel};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -25,24 +22,16 @@ fn fields(request: &ViewRequest<'_>) -> Result<String, Error> {
         Topic,
         Queue,
     }
-    let mut overrides = topic_settings::parse(&BTreeMap::new())?;
-    overrides.keep_by_default(FeatureLevel::NEWEST);
-    let defaults = topic_settings::show(&overrides.effective());
-    let (mut rows, common, others) = match request.params()? {
-        Params::Topic => (Vec::new(), settings::TOPIC_COMMON, settings::TOPIC),
-        Params::Queue => (layout::QUEUE.fields(queue_settings::describe()), &[][..], &[][..]),
+    let mut settings = topic_settings::describe();
+    let layout = match request.params()? {
+        Params::Topic => layout::TOPIC,
+        Params::Queue => {
+            settings.retain(|setting| queue_settings::is_topic_setting(setting.name));
+            settings.extend(queue_settings::describe());
+            layout::QUEUE
+        }
     };
-    let all = common.iter().chain(others).chain(settings::SHARED).enumerate();
-    rows.extend(all.map(|(index, (name, choices, description))| {
-        json!({
-            "name": name,
-            "description": description,
-            "default": defaults.get(*name),
-            "choices": choices.split_whitespace().collect::<Vec<_>>(),
-            "is_common": index < common.len(),
-        })
-    }));
-    json(&rows)
+    json(&layout.fields(settings))
 }
 
 /// Returns the schemas with which a message for a topic or queue can be encoded.

@@ -2,6 +2,9 @@
 
 use super::*;
 use kontiki_shards::{Code, Kind};
+use kontiki_state::settings::{
+    CleanupPolicy, Compression, CompressionPolicy, Durability, Ratio, TimestampType, Unit,
+};
 
 fn one(name: &str, value: &str) -> Result<Settings, Error> {
     let settings = BTreeMap::from([(name.to_owned(), value.to_owned())]);

@@ -11,6 +11,27 @@ pub(super) struct Layout {
     others: &'static [&'static str],
 }
 
+pub(super) const TOPIC: Layout = Layout {
+    common: &["retention_ms", "retention_bytes", "cleanup_policy", "schema_subject"],
+    others: &[
+        "compression",
+        "lookups",
+        "event_store",
+        "compaction_lag_ms_min",
+        "compaction_lag_ms_max",
+        "compaction_spares_recent",
+        "dirty_ratio_min",
+        "delete_retention_ms",
+        "timestamp_type",
+        "timestamp_ahead_ms_max",
+        "timestamp_behind_ms_max",
+        "producer_expiry_ms",
+        "producers_max",
+        "durability",
+        "message_bytes_max",
+    ],
+};
+
 pub(super) const QUEUE: Layout = Layout {
     common: &["dead_letter", "attempts_max", "lease_ms", "time_to_live_ms", "length_max", "fifo"],
     others: &[
