@@ -103,7 +103,7 @@ pub enum ConfigCommand {
         #[arg(long)]
         skip_files: bool,
     },
-    /// Print the tables of queue and topic settings as JSON, for `scripts/docs generate`
+    /// Print the tables of queue and topic settings as JSON, for `make generate`
     #[command(hide = true)]
     Tables,
 }

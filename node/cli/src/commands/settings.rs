@@ -107,7 +107,7 @@ pub(super) fn queue_help() -> String {
     lines.join("\n")
 }
 
-/// Prints the tables as JSON, from which `scripts/docs generate` writes the manual's pages.
+/// Prints the tables as JSON, from which `make generate` writes the manual's pages.
 pub fn print_tables() -> Result<(), CommandError> {
     let table = |all: Vec<Description>| all.iter().map(to_json).collect::<Value>();
     let (queue, topic) = (table(queue_descriptions()), table(topic_settings::describe()));
