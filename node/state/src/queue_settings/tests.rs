@@ -216,9 +216,9 @@ fn a_new_setting_names_its_feature_level() {
 fn below_its_level_a_setting_must_have_its_default() {
     let row = Row { level: FeatureLevel::NEWEST, ..*QueueSettings::row("lease_ms").unwrap() };
     let changed = QueueSettings { lease_ms: 1, ..QueueSettings::default() };
-    assert_eq!(QueueSettings::default().check_row_level(&row, FeatureLevel::FLOOR), Ok(()));
+    assert_eq!(QueueSettings::default().check_row_level(&row, FeatureLevel::OLDEST), Ok(()));
     assert_eq!(changed.check_row_level(&row, FeatureLevel::NEWEST), Ok(()));
-    let message = changed.check_row_level(&row, FeatureLevel::FLOOR).unwrap_err().to_string();
+    let message = changed.check_row_level(&row, FeatureLevel::OLDEST).unwrap_err().to_string();
     assert!(message.contains("for this value of lease_ms"), "{message}");
 }
 
