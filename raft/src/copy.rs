@@ -72,7 +72,6 @@ impl RaftNode {
     }
 
     /// Returns the approximate disk space that a copy of each local replica needs. May read files.
-    #[must_use]
     pub fn replica_sizes(&self) -> BTreeMap<ShardId, u64> {
         let staging = &self.0.staging;
         let payloads = staging.accounting.bytes_by_shard();
@@ -103,7 +102,6 @@ impl RaftNode {
 
 impl HeldShard {
     /// Returns the id of the shard whose writes are paused.
-    #[must_use]
     pub fn shard(&self) -> ShardId {
         self.shard.id()
     }
@@ -143,14 +141,12 @@ pub struct ShardCopy {
 
 impl ShardCopy {
     /// Returns the rows in `range`. Keys omit the shard's key prefix.
-    #[must_use]
     pub fn rows(&self, range: KeyRange) -> CopyRows {
         let rows = RowReader::new(self.live.clone(), Arc::clone(&self.payloads), self.part_bytes);
         CopyRows(rows.within([range].into()))
     }
 
     /// Returns the digest of a part. It is the same on every replica.
-    #[must_use]
     pub fn digest(&self, rows: &[Row]) -> Bytes {
         range::backup_digest(self.live.space, rows.iter().map(|row| (&row.key, &row.value)))
     }
@@ -164,7 +160,6 @@ impl ShardCopy {
     }
 
     /// Returns the size at which a part ends.
-    #[must_use]
     pub fn part_bytes(&self) -> usize {
         self.part_bytes
     }
@@ -191,7 +186,6 @@ impl CopyRows {
 }
 
 /// CRC32C over keys, values and payloads of rows.
-#[must_use]
 pub fn checksum(rows: &[Row]) -> u32 {
     crate::snapshot::checksum(0, rows)
 }

@@ -74,7 +74,6 @@ impl NodeInner {
 
 impl RaftNode {
     /// Checks the free disk space now.
-    #[must_use]
     pub fn check_disk(&self) -> Disk {
         let inner = &self.0;
         let free = inner.free_bytes()();
@@ -90,13 +89,11 @@ impl RaftNode {
     }
 
     /// Subscribes to the free disk space. Receivers are notified when `low` changes.
-    #[must_use]
     pub fn watch_disk(&self) -> watch::Receiver<Disk> {
         self.0.disk.disk.subscribe()
     }
 
     /// Whether the sync in progress, or else the last one, has exceeded `raft.sync_stall_ms`.
-    #[must_use]
     pub fn is_disk_stalled(&self) -> bool {
         self.0.syncs.is_stalled()
     }
@@ -110,7 +107,6 @@ impl RaftNode {
 
     /// Whether a recent disk sync was fast enough for this node to stand for election. On an idle
     /// node, call [`probe_disk`](Self::probe_disk) first.
-    #[must_use]
     pub fn is_disk_responsive(&self) -> bool {
         self.0.syncs.is_responsive()
     }

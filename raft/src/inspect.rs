@@ -106,7 +106,6 @@ pub fn state(view: &dyn View, shard: ShardId) -> Result<StateSummary, Error> {
 
 /// Whether a row belongs to a shard's replica, and so can be restored from other nodes. Other rows
 /// describe this node itself.
-#[must_use]
 pub fn is_replica_row(row_key: &[u8]) -> bool {
     let shard = row_key.get(..4).and_then(|shard| shard.try_into().ok()).map(u32::from_be_bytes);
     shard.is_some_and(|shard| shard != ShardId::NODE.0)

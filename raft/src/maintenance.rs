@@ -56,7 +56,6 @@ pub(crate) async fn run(node: Weak<NodeInner>) {
 
 impl RaftNode {
     /// Returns the number of payload bytes that compaction has moved since the start.
-    #[must_use]
     pub fn compacted_bytes(&self) -> u64 {
         self.0.metrics.compacted_bytes.get()
     }

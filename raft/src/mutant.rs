@@ -86,7 +86,6 @@ mod armed {
     }
 
     /// Whether this deliberate bug is active in this process.
-    #[must_use]
     pub fn is(mutant: Mutant) -> bool {
         ARMED.load(Ordering::Relaxed) == mutant as u8 + 1
     }

@@ -205,7 +205,6 @@ impl RaftNode {
     }
 
     /// Returns this node's id.
-    #[must_use]
     pub fn node(&self) -> NodeId {
         self.0.node
     }
@@ -217,7 +216,6 @@ impl RaftNode {
     }
 
     /// Returns the nodes of other clusters whose Raft connections this node has rejected.
-    #[must_use]
     pub fn foreign_callers(&self) -> &ForeignCallers {
         &self.0.foreign_callers
     }
@@ -234,13 +232,11 @@ impl RaftNode {
     }
 
     /// Whether the link to a node is up.
-    #[must_use]
     pub fn reachable(&self, node: NodeId) -> bool {
         node == self.0.node || self.0.links.get(node).is_some_and(|link| link.is_up())
     }
 
     /// Returns the time since the link to a node last went down; `None` if it never has.
-    #[must_use]
     pub fn since_link_lost(&self, node: NodeId) -> Option<Duration> {
         let link = self.0.links.get(node)?;
         link.lost_at().map(|lost_at| lost_at.elapsed())
@@ -248,7 +244,6 @@ impl RaftNode {
 
     /// Returns the time that a majority of the nodes' clocks agree on, in milliseconds since the
     /// Unix epoch. Until they agree, it is estimated from the timestamp of the latest Raft command.
-    #[must_use]
     pub fn time_ms(&self) -> i64 {
         let last = || self.shards().iter().filter_map(|shard| shard.0.progress.time_ms()).max();
         self.0.clocks.time_ms().or_else(last).unwrap_or_else(|| self.0.clocks.wall_ms())
@@ -256,21 +251,18 @@ impl RaftNode {
 
     /// Returns how far most nodes' wall clocks are ahead of [`time_ms`](Self::time_ms); negative if
     /// behind. It is 0 unless those clocks have jumped.
-    #[must_use]
     pub fn clock_skew_ms(&self) -> i64 {
         self.0.clocks.skew_ms()
     }
 
     /// Converts a wall clock time to the cluster's agreed time ([`time_ms`](Self::time_ms)). The
     /// two differ after the nodes' clocks have jumped.
-    #[must_use]
     pub fn time_at_wall_ms(&self, wall_ms: i64) -> i64 {
         self.0.clocks.time_at_wall_ms(wall_ms)
     }
 
     /// Returns how far each reachable node's clock is from the time that the cluster agrees on.
     /// Empty until the cluster has agreed.
-    #[must_use]
     pub fn clock_offsets(&self) -> Vec<ClockOffset> {
         self.0.clocks.offsets()
     }
@@ -515,20 +507,17 @@ impl RaftNode {
     }
 
     /// Returns this node's replica of a shard.
-    #[must_use]
     pub fn shard(&self, shard: ShardId) -> Option<Shard> {
         self.0.shards.read().expect("nothing panics under this lock").get(&shard).cloned()
     }
 
     /// Returns all replicas on this node, ordered by shard.
-    #[must_use]
     pub fn shards(&self) -> Vec<Shard> {
         self.0.shards.read().expect("nothing panics under this lock").values().cloned().collect()
     }
 
     /// Returns the replicas on this node that have failed and must be rebuilt under a new id.
     /// Halted replicas are not among them.
-    #[must_use]
     pub fn failed(&self) -> Vec<(ShardId, ReplicaId)> {
         let mut failed: BTreeMap<ShardId, ReplicaId> = self.broken().clone();
         for shard in self.shards().iter().filter(|it| it.has_failed() && it.halted_at().is_none()) {
@@ -538,7 +527,6 @@ impl RaftNode {
     }
 
     /// Returns the gRPC service that serves Raft requests from peers.
-    #[must_use]
     pub fn service(&self) -> RaftServer<RaftService> {
         let limit = self.0.options.link_message_bytes_max;
         RaftServer::new(RaftService::new(self.clone()))

@@ -16,7 +16,6 @@ pub const SHORT_COMMIT: Duration = Duration::from_millis(5);
 
 /// Whether a follower lacks no more than it does when it gets entries in batches. It is then as fit
 /// to lead as one that has them all.
-#[must_use]
 pub fn is_one_batch(entries: u64, bytes: Option<u64>) -> bool {
     entries <= 160 && bytes.is_some_and(|bytes| bytes <= 1 << 20)
 }
@@ -277,7 +276,6 @@ impl Options {
     }
 
     /// Returns the duration of `count` round trips between nodes, based on `round_trip_ms_max`.
-    #[must_use]
     pub fn round_trips_ms(&self, count: u64) -> u64 {
         self.round_trip_ms_max.saturating_mul(count)
     }

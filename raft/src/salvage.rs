@@ -79,7 +79,6 @@ pub trait GapHandler: Send + Sync {
 }
 
 /// Whether this node has a data replica that could run again after a salvage.
-#[must_use]
 pub fn is_useful(view: &dyn View) -> bool {
     let can_run = |(shard, replica): (ShardId, ReplicaId)| {
         let applied = current_space(view, shard).and_then(|space| read_applied(view, space));

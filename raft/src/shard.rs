@@ -101,45 +101,38 @@ impl View for ClosedView {
 impl Shard {
     /// Returns the timestamp that a command proposed now would get, in milliseconds since the Unix
     /// epoch. It can differ from the node's wall clock.
-    #[must_use]
     pub fn time_ms(&self) -> i64 {
         self.0.clock.now_ms()
     }
 
     /// Returns the shard id.
-    #[must_use]
     pub fn id(&self) -> ShardId {
         self.0.id
     }
 
     /// Returns the id of this node's replica.
-    #[must_use]
     pub fn replica(&self) -> ReplicaId {
         self.0.replica
     }
 
     /// Subscribes to changes of the leader and of this replica's role.
-    #[must_use]
     pub fn watch(&self) -> watch::Receiver<Role> {
         self.0.progress.role.subscribe()
     }
 
     /// Returns the current leader and this replica's role.
-    #[must_use]
     pub fn role(&self) -> Role {
         *self.0.progress.role.borrow()
     }
 
     /// Returns the time since this replica learned of its current term, or since it was started.
     /// Returns `None` before the first election.
-    #[must_use]
     pub fn term_age(&self) -> Option<Duration> {
         self.0.progress.term_start().map(|start| start.elapsed())
     }
 
     /// Returns a read view of the key-value store, and the key prefix of the shard's current state.
     /// All reads fail if the replica is [incomplete](Self::is_incomplete).
-    #[must_use]
     pub fn view(&self) -> (Arc<dyn View>, Space) {
         let space = self.0.progress.space();
         if space.generation < FIRST_GENERATION {
@@ -150,7 +143,6 @@ impl Shard {
 
     /// Returns a view of the key-value store that, unlike [`view`](Self::view), later writes do not
     /// affect. Drop it soon: it keeps overwritten rows on disk.
-    #[must_use]
     pub fn snapshot_view(&self) -> Arc<dyn View> {
         let view = self.0.engine.snapshot();
         if self.is_incomplete() { Arc::new(ClosedView) } else { view }
@@ -158,32 +150,27 @@ impl Shard {
 
     /// Whether a range copy has changed this replica's state in place, and has not finished. The
     /// replica votes, but accepts no entries, and neither leads nor serves.
-    #[must_use]
     pub fn is_incomplete(&self) -> bool {
         self.0.progress.is_incomplete()
     }
 
     /// Returns the size of the log entries after `matched`, possibly rounded up by a few MiB.
     /// `None` if they are purged, or were stored before this replica was started.
-    #[must_use]
     pub fn lag_bytes(&self, matched: LogIndex) -> Option<u64> {
         self.0.log.bytes_after(matched.0)
     }
 
     /// Returns the progress of the snapshots and range copies that this leader is sending.
-    #[must_use]
     pub fn copies(&self) -> Vec<CopyProgress> {
         self.0.log.transfers.progress()
     }
 
     /// Returns the lock that is held while this shard's rows are written; see [`ApplyLock`].
-    #[must_use]
     pub fn apply_lock(&self) -> ApplyLock {
         self.0.lock.clone()
     }
 
     /// Returns the last applied index.
-    #[must_use]
     pub fn applied(&self) -> LogIndex {
         LogIndex(*self.0.progress.applied_index.borrow())
     }
@@ -197,7 +184,6 @@ impl Shard {
 
     /// Whether the replica is out of service. It must be rebuilt, unless it has
     /// [halted](Self::halted_at).
-    #[must_use]
     pub fn has_failed(&self) -> bool {
         self.0.progress.has_failed()
     }
@@ -205,14 +191,12 @@ impl Shard {
     /// Returns the index of the entry whose `apply` panicked, if any. The replica has then stored
     /// all earlier entries and halted. It also halts at a committed entry that its leader lacks.
     /// Its data is intact, and must be kept.
-    #[must_use]
     pub fn halted_at(&self) -> Option<LogIndex> {
         self.0.progress.halted_at()
     }
 
     /// Whether this replica has stopped taking part in its Raft group because the node's disk is
     /// stalled. It applies no new entries meanwhile.
-    #[must_use]
     pub fn is_withdrawn(&self) -> bool {
         self.0.progress.is_withdrawn()
     }
@@ -244,7 +228,6 @@ impl Shard {
     }
 
     /// Returns the replica's full status, for display and metrics.
-    #[must_use]
     pub fn status(&self) -> Status {
         use openraft::async_runtime::Instant as _;
         use openraft::async_runtime::watch::WatchReceiver as _;

@@ -26,7 +26,6 @@ impl Bug {
     }
 
     /// Returns the bug's name on the command line.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Raft(bug) => bug.into(),

@@ -135,7 +135,6 @@ pub struct Cluster {
 
 impl Cluster {
     /// Creates a cluster and starts its nodes.
-    #[must_use]
     pub fn new(params: SeedParams, trace: Trace) -> Self {
         let params = Arc::new(params);
         let sim = turmoil::Builder::new()
@@ -231,7 +230,6 @@ impl Cluster {
     }
 
     /// Returns the simulated milliseconds since the start of the run.
-    #[must_use]
     pub fn now(&self) -> Ms {
         self.trace.now()
     }
@@ -243,7 +241,6 @@ impl Cluster {
     }
 
     /// Whether a node is running.
-    #[must_use]
     pub fn is_up(&self, node: u32) -> bool {
         self.running_nodes().any(|up| up == node)
     }
@@ -279,7 +276,6 @@ impl Cluster {
 
     /// Whether all nodes are running, none is recovering lost data, and no node other than `node`
     /// is affected by a fault.
-    #[must_use]
     pub fn others_are_healthy(&self, node: u32) -> bool {
         let all = self.members().count() == self.running_nodes().count();
         all && self.rebuilding.is_empty() && self.impaired.keys().all(|impaired| *impaired == node)
@@ -353,7 +349,6 @@ impl Cluster {
     }
 
     /// Returns the names of all node and client hosts except this node's.
-    #[must_use]
     pub fn other_hosts(&self, id: u32) -> Vec<String> {
         let nodes = self.nodes.keys().filter(|node| **node != id).map(|node| host(*node));
         nodes.chain(self.clients.keys().cloned()).collect()
@@ -361,7 +356,6 @@ impl Cluster {
 
     /// Whether a fault may be injected into this node without exceeding the limit on nodes that are
     /// faulty at the same time.
-    #[must_use]
     pub fn may_impair(&self, node: u32) -> bool {
         let impaired: BTreeSet<u32> =
             self.impaired.keys().copied().chain(self.rebuilding.iter().copied()).collect();
@@ -383,7 +377,6 @@ impl Cluster {
 
     /// Returns the node that reports itself as the shard's leader, if any. An isolated leader may
     /// not know yet that it was replaced, so the highest term wins.
-    #[must_use]
     pub fn leader(&self, shard: u32) -> Option<u32> {
         let leading = self.running_nodes().filter_map(|node| {
             let statuses = self.nodes[&node].broker()?.shard_statuses();

@@ -36,7 +36,6 @@ pub fn set_now(elapsed: Duration) {
 
 /// Derives the seed of an independent random stream from the run's seed and a name. Draws from
 /// other streams do not affect it.
-#[must_use]
 pub fn derive_seed(seed: u64, name: &str) -> u64 {
     let mut hash = crate::trace::Fnv::default();
     hash.add(&seed.to_be_bytes());
@@ -45,7 +44,6 @@ pub fn derive_seed(seed: u64, name: &str) -> u64 {
 }
 
 /// Returns the real monotonic time in milliseconds, for measuring the simulation's speed.
-#[must_use]
 pub fn real_ms() -> u64 {
     let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
     // SAFETY: the system writes into `time`, which outlives the call.

@@ -175,7 +175,6 @@ pub struct Nemesis {
 impl Nemesis {
     /// Plans the faults of one simulation run from its seed, starting at time `from`. Leaves out
     /// those whose numbers are in `dropped`.
-    #[must_use]
     pub fn new(params: &SeedParams, from: Ms, dropped: &[usize]) -> Self {
         let mut rng = SmallRng::seed_from_u64(derive_seed(params.seed, "nemesis"));
         let mut scheduled = Vec::new();
@@ -219,7 +218,6 @@ impl Nemesis {
     }
 
     /// Returns the planned faults. Those that have begun include the description of their effect.
-    #[must_use]
     pub fn plan(&self) -> Vec<PlannedFault> {
         self.scheduled.iter().map(|scheduled| scheduled.planned.clone()).collect()
     }
@@ -275,7 +273,6 @@ impl Nemesis {
     }
 
     /// Whether all faults have ended or were skipped.
-    #[must_use]
     pub fn is_finished(&self) -> bool {
         self.scheduled.iter().all(|scheduled| scheduled.state == FaultState::Finished)
     }

@@ -107,7 +107,6 @@ const LEDGER_CLIENTS: [Workload; 4] = [
 
 impl Profile {
     /// Returns the profile's name on the command line.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Calm => "calm",
@@ -137,7 +136,6 @@ impl Profile {
     }
 
     /// Returns a one-line description of the profile.
-    #[must_use]
     pub fn description(self) -> &'static str {
         match self {
             Self::Calm => "no faults",
@@ -318,7 +316,6 @@ pub struct SeedParams {
 
 impl SeedParams {
     /// Derives the parameters from a seed. The node count and the duration can be overridden.
-    #[must_use]
     pub fn new(
         seed: u64,
         profile: Profile,
@@ -330,7 +327,6 @@ impl SeedParams {
     }
 
     /// Like [`Self::new`], but every seed runs only the clients of its profile.
-    #[must_use]
     pub fn unmixed(
         seed: u64,
         profile: Profile,
@@ -498,7 +494,6 @@ impl SeedParams {
     }
 
     /// Whether the nodes must serve the Kafka protocol.
-    #[must_use]
     pub fn has_kafka_clients(&self) -> bool {
         use Workload::{BulkProducer, KafkaTransactions, PipelinedKafkaProducer};
         [KafkaTransactions, PipelinedKafkaProducer, BulkProducer]
@@ -508,7 +503,6 @@ impl SeedParams {
 
     /// Returns how many nodes may be affected by faults at the same time. It is usually one, which
     /// is what a Raft group of three replicas tolerates.
-    #[must_use]
     pub fn fault_budget(&self) -> usize {
         match self.profile {
             Profile::Nemesis => self.nodes as usize,

@@ -69,7 +69,6 @@ const REBALANCE_MS: Ms = 500;
 
 /// Runs a seed in this process. The process must be fresh, because process-wide state such as task
 /// IDs affects the run. `announce` gets the fault plan before the first fault is injected.
-#[must_use]
 pub fn run(spec: &Spec, trace: &Trace, announce: fn(&Plan)) -> (RunResult, Evidence) {
     let started = entropy::real_ms();
     entropy::arm(derive_seed(spec.params.seed, "process"));

@@ -199,7 +199,6 @@ pub enum Workload {
 
 impl Workload {
     /// Whether this workload is read-only.
-    #[must_use]
     pub fn is_read_only(self) -> bool {
         matches!(
             self,
@@ -290,7 +289,6 @@ impl Default for Topics {
 
 impl Topics {
     /// Returns the topics and queues for a run with these clients.
-    #[must_use]
     pub fn of(clients: &[Workload]) -> Self {
         let suites = Suite::ALL
             .into_iter()
@@ -423,7 +421,6 @@ pub async fn run(kind: Workload, mut context: Context) -> Result<(), String> {
 ///
 /// # Panics
 /// Panics if the client options are invalid.
-#[must_use]
 pub fn client(addresses: &[String], connector: Connector) -> Client {
     let options = Options {
         bootstrap: addresses.to_vec(),

@@ -89,7 +89,6 @@ impl Accounting {
     }
 
     /// Returns the bytes of a segment file that are still in use, summed over all shards.
-    #[must_use]
     pub fn live_bytes(&self, segment: SegmentId) -> u64 {
         let first = Space { shard: ShardId(0), generation: 0 };
         let from = (segment, first);
@@ -98,7 +97,6 @@ impl Accounting {
     }
 
     /// Returns the bytes that each shard uses in segment files.
-    #[must_use]
     pub fn bytes_by_shard(&self) -> BTreeMap<ShardId, u64> {
         let mut totals = BTreeMap::new();
         for ((_, space), bytes) in self.lock().iter() {
@@ -108,7 +106,6 @@ impl Accounting {
     }
 
     /// Returns the copies of a shard's state that use any segment.
-    #[must_use]
     pub fn spaces(&self, shard: ShardId) -> BTreeSet<Space> {
         self.lock().keys().map(|(_, space)| *space).filter(|space| space.shard == shard).collect()
     }

@@ -52,7 +52,6 @@ pub struct WriteBatch {
 
 impl WriteBatch {
     /// Creates an empty batch.
-    #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
@@ -99,25 +98,21 @@ impl WriteBatch {
     }
 
     /// Whether the batch contains no changes.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.ops.is_empty() && self.references.is_empty()
     }
 
     /// Returns the total size of the keys and values.
-    #[must_use]
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
     /// Returns the row operations, in order.
-    #[must_use]
     pub fn ops(&self) -> &[Op] {
         &self.ops
     }
 
     /// Consumes the batch and returns its row operations, in order.
-    #[must_use]
     pub fn into_ops(self) -> Vec<Op> {
         self.ops
     }

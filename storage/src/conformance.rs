@@ -24,7 +24,6 @@ pub type OpenPayloads = Box<dyn Fn() -> Arc<dyn Payloads>>;
 
 /// Returns the key of the stores in this process's tests. They are encrypted if the environment
 /// variable `TEST_ENCRYPTED` is set.
-#[must_use]
 pub fn test_key() -> Option<Key> {
     static KEY: LazyLock<Key> = LazyLock::new(Key::generate);
     std::env::var_os("TEST_ENCRYPTED").map(|_| KEY.clone())

@@ -24,7 +24,6 @@ impl Family {
     pub const ALL: [Self; 2] = [Self::Log, Self::State];
 
     /// Returns the name used in files and metrics.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Log => "log",
@@ -44,13 +43,11 @@ pub struct KeyRange {
 
 impl KeyRange {
     /// Creates the range `start..end`.
-    #[must_use]
     pub fn new(start: impl Into<Bytes>, end: impl Into<Bytes>) -> Self {
         Self { start: start.into(), end: end.into() }
     }
 
     /// Returns the range of all keys that start with `prefix`.
-    #[must_use]
     pub fn prefix(prefix: &[u8]) -> Self {
         Self { start: Bytes::copy_from_slice(prefix), end: after_prefix(prefix) }
     }
@@ -71,19 +68,16 @@ impl KeyRange {
     }
 
     /// Whether the range contains `key`.
-    #[must_use]
     pub fn contains(&self, key: &[u8]) -> bool {
         self.start.as_ref() <= key && key < self.end.as_ref()
     }
 
     /// Whether some key is in both ranges.
-    #[must_use]
     pub fn overlaps(&self, other: &Self) -> bool {
         (&self.start).max(&other.start) < (&self.end).min(&other.end)
     }
 
     /// Whether the range contains no keys.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.start >= self.end
     }
@@ -134,7 +128,6 @@ pub struct ScanLimit {
 
 impl ScanLimit {
     /// Creates a limit on the number of rows only.
-    #[must_use]
     pub fn rows(rows: usize) -> Self {
         Self { rows, bytes: usize::MAX }
     }

@@ -100,20 +100,17 @@ pub enum Error {
 
 impl Error {
     /// Creates the error for a closed store.
-    #[must_use]
     pub fn stopped() -> Self {
         Self::Stopped
     }
 
     /// Creates the error for a failed I/O operation.
-    #[must_use]
     pub fn io(op: impl Into<String>, source: std::io::Error) -> Self {
         Self::Io { op: op.into(), source: Arc::new(source) }
     }
 
     /// Creates the error for a failed read of stored data. It is [`Self::Unreadable`] if the device
     /// or file is at fault (see [`UNREADABLE_ERRNOS`]), and an I/O error otherwise.
-    #[must_use]
     pub fn unreadable(what: impl Into<String>, source: std::io::Error) -> Self {
         use std::io::ErrorKind::{Interrupted, OutOfMemory};
         let is_data_error = match Errno::from_io_error(&source) {
@@ -128,40 +125,34 @@ impl Error {
     }
 
     /// Creates the error for corrupt data.
-    #[must_use]
     pub fn corrupt(what: impl Into<String>, reason: impl Into<String>) -> Self {
         Self::Corrupt { what: what.into(), reason: reason.into() }
     }
 
     /// Creates the error for a shard's row that fails to decode.
-    #[must_use]
     pub fn corrupt_row(shard: ShardId, row: &str, reason: impl Into<String>) -> Self {
         Self::corrupt(format!("{row} row of shard {shard}"), reason)
     }
 
     /// Whether stored data is corrupt, unreadable or missing. Its replica must then be rebuilt,
     /// unless only a [payload](Self::damaged_payload) is damaged.
-    #[must_use]
     pub fn is_corrupt(&self) -> bool {
         matches!(self, Self::Corrupt { .. } | Self::NoPayload { .. } | Self::Unreadable { .. })
             || self.damaged_payload().is_some()
     }
 
     /// Returns the location of the payload, if the damage is limited to one.
-    #[must_use]
     pub fn damaged_payload(&self) -> Option<PayloadLocation> {
         if let Self::DamagedPayload { location, .. } = self { Some(*location) } else { None }
     }
 
     /// Whether this is a failed read, which may succeed later.
-    #[must_use]
     pub fn is_unreadable(&self) -> bool {
         matches!(self, Self::Unreadable { .. })
             || matches!(self, Self::DamagedPayload { source, .. } if source.is_unreadable())
     }
 
     /// Whether the disk has too little free space.
-    #[must_use]
     pub fn is_full(&self) -> bool {
         matches!(self, Self::Full { .. })
     }

@@ -80,20 +80,17 @@ impl ShardId {
 
 impl ReplicaId {
     /// Creates the id of a node's replica with the given incarnation.
-    #[must_use]
     pub fn new(node: NodeId, incarnation: u32) -> Self {
         Self((u64::from(node.0) << 32) | u64::from(incarnation))
     }
 
     /// Returns the node that hosts the replica.
-    #[must_use]
     pub fn node(self) -> NodeId {
         NodeId((self.0 >> 32) as u32)
     }
 
     /// Returns the incarnation: 1 for a node's first replica of a shard, and higher for each
     /// replacement.
-    #[must_use]
     pub fn incarnation(self) -> u32 {
         self.0 as u32
     }

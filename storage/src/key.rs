@@ -171,7 +171,6 @@ const ERASED: u8 = 71;
 const SPACE_BYTES: usize = 8;
 
 /// Returns the length of the prefix that all keys of one kind share within a shard, in bytes.
-#[must_use]
 pub fn kind_prefix_bytes(family: Family) -> usize {
     match family {
         Family::Log => size_of::<ShardId>() + 1,
@@ -191,7 +190,6 @@ pub struct Space {
 
 impl Space {
     /// Returns the key prefix that a shard's state has until its first snapshot is installed.
-    #[must_use]
     pub fn first(shard: ShardId) -> Self {
         Self { shard, generation: FIRST_GENERATION }
     }
@@ -206,14 +204,12 @@ fn state_key(space: Space, kind: u8, suffix_bytes: usize) -> BytesMut {
 }
 
 /// Key of the row that stores which copy of a shard's state is current.
-#[must_use]
 pub fn generation(shard: ShardId) -> Bytes {
     state_key(Space { shard, generation: 0 }, GENERATION, 0).freeze()
 }
 
 /// Encodes the number of the current copy of a shard's state, which is stored under the key
 /// [`generation`].
-#[must_use]
 pub fn encode_generation(generation: u32) -> Bytes {
     let mut value = BytesMut::with_capacity(5);
     value.put_u8(VERSION);
@@ -235,13 +231,11 @@ pub fn decode_generation(value: &[u8]) -> Result<u32, Error> {
 }
 
 /// Key of the row that stores a shard's last applied log id, Raft membership and time.
-#[must_use]
 pub fn applied(space: Space) -> Bytes {
     state_key(space, APPLIED, 0).freeze()
 }
 
 /// Key of the row that lists the key ranges that an incomplete replica has lost in a salvage.
-#[must_use]
 pub fn gaps(space: Space) -> Bytes {
     let mut key = state_key(space, APPLIED, 1);
     key.put_u8(1);
@@ -250,26 +244,22 @@ pub fn gaps(space: Space) -> Bytes {
 
 /// Key of the row that stores a data shard's feature level (the version number that enables new
 /// behavior).
-#[must_use]
 pub fn level(space: Space) -> Bytes {
     state_key(space, LEVEL, 0).freeze()
 }
 
 /// Key of a data shard's fence. Backups omit it, so a restored cluster accepts writes.
-#[must_use]
 pub fn fence(space: Space) -> Bytes {
     state_key(space, FENCE, 0).freeze()
 }
 
 /// Key of the progress of restoring a backup into a shard.
-#[must_use]
 pub fn restore(space: Space) -> Bytes {
     state_key(space, RESTORE, 0).freeze()
 }
 
 /// Key of one part of a backup that is being restored. The catalog stores the parts until all have
 /// arrived.
-#[must_use]
 pub fn restored(space: Space, part: u64) -> Bytes {
     let mut key = state_key(space, RESTORED, 8);
     key.put_u64(part);
@@ -277,7 +267,6 @@ pub fn restored(space: Space, part: u64) -> Bytes {
 }
 
 /// Key range of all backup parts that are stored temporarily during a restore.
-#[must_use]
 pub fn all_restored(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, RESTORED, 0))
 }
@@ -285,7 +274,6 @@ pub fn all_restored(space: Space) -> KeyRange {
 /// Whether backups include the row with this key, which is given without its shard prefix. Rows
 /// that apply only to this cluster, such as its node list, are excluded. Rows of users are
 /// included, but their secrets are removed.
-#[must_use]
 pub fn is_backed_up(key: &[u8]) -> bool {
     !matches!(
         key.first(),
@@ -305,19 +293,16 @@ pub fn is_backed_up(key: &[u8]) -> bool {
 }
 
 /// Key ranges that a snapshot of a shard's state includes.
-#[must_use]
 pub fn snapshot_ranges(space: Space) -> Vec<KeyRange> {
     vec![space_rows(space)]
 }
 
 /// The keys that a range copy compares, without a [`Space`] prefix: all except [`applied`].
-#[must_use]
 pub fn copied_rows() -> KeyRange {
     KeyRange::new(Bytes::from_static(&[APPLIED + 1]), Bytes::from_static(&[u8::MAX]))
 }
 
 /// Key range of all rows in one copy of a shard's state.
-#[must_use]
 pub fn space_rows(space: Space) -> KeyRange {
     let mut prefix = BytesMut::with_capacity(SPACE_BYTES);
     prefix.put_u32(space.shard.0);
@@ -326,20 +311,17 @@ pub fn space_rows(space: Space) -> KeyRange {
 }
 
 /// Key range of a shard's state rows that may refer to payloads.
-#[must_use]
 pub fn payload_owners(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, BATCH, 0))
 }
 
 /// Key range of a shard's state machine rows, including old copies and snapshots being installed.
-#[must_use]
 pub fn shard_state(shard: ShardId) -> KeyRange {
     KeyRange::prefix(&shard.0.to_be_bytes())
 }
 
 /// Whether the row with this key stores a record batch, either inline or as a reference to a
 /// payload.
-#[must_use]
 pub fn owns_payload(key: &[u8]) -> bool {
     key.get(SPACE_BYTES) == Some(&BATCH)
 }
@@ -348,13 +330,11 @@ pub fn owns_payload(key: &[u8]) -> bool {
 ///
 /// # Panics
 /// If the key is shorter than the prefix.
-#[must_use]
 pub fn strip_space(key: &[u8]) -> &[u8] {
     &key[SPACE_BYTES..]
 }
 
 /// Adds the prefix `space` to a key whose prefix was removed by [`strip_space`].
-#[must_use]
 pub fn with_space(space: Space, key: &[u8]) -> Bytes {
     let mut full = BytesMut::with_capacity(SPACE_BYTES + key.len());
     full.put_u32(space.shard.0);
@@ -365,7 +345,6 @@ pub fn with_space(space: Space, key: &[u8]) -> Bytes {
 
 /// Returns the prefix of a state machine row's key, which identifies the shard and the copy of its
 /// state.
-#[must_use]
 pub fn space_of(key: &[u8]) -> Option<Space> {
     let shard = u32::from_be_bytes(key.get(..4)?.try_into().ok()?);
     let generation = u32::from_be_bytes(key.get(4..8)?.try_into().ok()?);

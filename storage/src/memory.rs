@@ -32,13 +32,11 @@ pub struct Disk {
 
 impl Disk {
     /// Creates an empty disk without faults.
-    #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
     /// Creates an empty disk whose segment files are encrypted with a new key.
-    #[must_use]
     pub fn encrypted() -> Self {
         let disk = Self::new();
         disk.files().key = Some(kontiki_encryption::Key::generate());
@@ -67,13 +65,11 @@ impl Disk {
     ///
     /// # Panics
     /// If an injected fault prevents it.
-    #[must_use]
     pub fn open_payloads(&self) -> Arc<Files> {
         self.open_files(Options::default()).expect("no fault prevents opening the segments")
     }
 
     /// Returns a copy of this disk that contains only the synced data.
-    #[must_use]
     pub fn copy(&self) -> Self {
         let (rows, files) = (self.rows().clone(), self.files().clone());
         let copy = Self { rows: Arc::new(rows.into()), files: Arc::new(files.into()) };
@@ -82,14 +78,12 @@ impl Disk {
     }
 
     /// Returns the handle for injecting faults into this disk.
-    #[must_use]
     pub fn faults(&self) -> Faults {
         Faults::new(self.clone())
     }
 
     /// Returns a view of the current rows, including unsynced ones. It is safe to use while a node
     /// has the disk open.
-    #[must_use]
     pub fn view(&self) -> impl crate::engine::View + use<> {
         engine::DiskView(self.clone())
     }

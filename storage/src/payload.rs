@@ -35,7 +35,6 @@ pub enum PayloadRef {
 
 impl PayloadRef {
     /// Returns the length of the payload in bytes.
-    #[must_use]
     pub fn len(&self) -> usize {
         match self {
             Self::Inline(bytes) => bytes.len(),
@@ -44,7 +43,6 @@ impl PayloadRef {
     }
 
     /// Returns the CRC32C of the payload.
-    #[must_use]
     pub fn crc(&self) -> u32 {
         match self {
             Self::Inline(bytes) => crc32c::crc32c(bytes),
@@ -53,7 +51,6 @@ impl PayloadRef {
     }
 
     /// Returns the location of a payload that is stored in a segment.
-    #[must_use]
     pub fn location(&self) -> Option<PayloadLocation> {
         match self {
             Self::Inline(_) => None,
@@ -62,7 +59,6 @@ impl PayloadRef {
     }
 
     /// Whether the payload is empty.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }

@@ -31,7 +31,6 @@ pub struct PinBarrier {
 
 impl PinBarrier {
     /// Whether all earlier pins have been dropped.
-    #[must_use]
     pub fn is_released(&self) -> bool {
         self.pins.lock().counts.keys().all(|(_, epoch)| *epoch >= self.epoch)
     }

@@ -63,7 +63,6 @@ pub struct Sizes(Bytes);
 
 impl Sizes {
     /// Encodes the sizes of a batch's records, in order.
-    #[must_use]
     pub fn new(sizes: &[u32]) -> Self {
         let is_uniform = sizes.windows(2).all(|pair| pair[0] == pair[1]);
         let stored = if is_uniform { &sizes[..sizes.len().min(1)] } else { sizes };
@@ -71,7 +70,6 @@ impl Sizes {
     }
 
     /// Returns the size of the record at `index`, or `None` if the batch has no sizes.
-    #[must_use]
     pub fn get(&self, index: usize) -> Option<u32> {
         let at = if self.0.len() == 4 { 0 } else { index * 4 };
         self.0.get(at..)?.first_chunk().copied().map(u32::from_be_bytes)
@@ -102,7 +100,6 @@ const ERASED: u8 = 2;
 
 impl BatchRow {
     /// Encodes the row.
-    #[must_use]
     pub fn encode(&self) -> Bytes {
         let inline = match &self.payload {
             PayloadRef::Inline(bytes) => bytes.len(),

@@ -63,7 +63,6 @@ impl Error {
     }
 
     /// Whether the store reports that it has no space. Stores have no common code for that.
-    #[must_use]
     pub fn is_store_full(&self) -> bool {
         let Self::Store { source, .. } = self else { return false };
         let text = reason(source).to_ascii_lowercase();

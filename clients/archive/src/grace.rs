@@ -80,7 +80,6 @@ async fn end(admin: &Admin, topics: Option<&[String]>) -> Result<(), Error> {
 }
 
 /// Says what is deleted when. Names at most `named_max` topics and queues, largest loss first.
-#[must_use]
 pub fn notice(all: &DescribeGraceResponse, named_max: usize) -> Vec<String> {
     let ended = |node| format!("warning: low disk space on node {node} has ended a grace period");
     let mut lines = Vec::from_iter(all.low_disk_node_id.map(ended));

@@ -157,7 +157,6 @@ impl File {
 
 impl ShardFiles {
     /// Returns the number of row batches ("parts") in all backup files of the shard.
-    #[must_use]
     pub fn parts(&self) -> u64 {
         let used =
             self.files.iter().map(File::used_parts).map(|it| it.end.saturating_sub(it.start));
@@ -230,7 +229,6 @@ impl Manifest {
     }
 
     /// Returns the time in the backup's name, which orders the backups of a target.
-    #[must_use]
     pub fn name_ms(&self) -> i64 {
         self.started_ms.unwrap_or(self.time_ms)
     }
@@ -272,21 +270,18 @@ impl Manifest {
     }
 
     /// Returns the total size of the files that the backup needs.
-    #[must_use]
     pub fn bytes(&self) -> u64 {
         let sum = || self.files("").values().map(|file| file.bytes).sum();
         self.totals.map_or_else(sum, |totals| totals.bytes)
     }
 
     /// Returns the size of the backup's own files, without those of earlier backups.
-    #[must_use]
     pub fn own_bytes(&self) -> u64 {
         let own = |file: &File| if file.reused.is_none() { file.bytes } else { 0 };
         self.totals.map_or_else(|| self.files("").into_values().map(own).sum(), |it| it.own_bytes)
     }
 
     /// Returns the total number of rows in all shards.
-    #[must_use]
     pub fn rows(&self) -> u64 {
         let sum = || self.shards.iter().map(ShardFiles::rows).sum();
         self.totals.map_or_else(sum, |totals| totals.rows)

@@ -46,7 +46,6 @@ pub async fn describe(standby: &Admin) -> Result<State, Error> {
 }
 
 /// Whether a standby has applied all of its current backup.
-#[must_use]
 pub fn is_complete(state: &State) -> bool {
     state.backup.as_ref().is_some_and(|backup| state.complete_ms == Some(backup.time_ms))
 }

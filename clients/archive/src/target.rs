@@ -107,7 +107,6 @@ impl Target {
     }
 
     /// Returns the counters of the operation that uses this target.
-    #[must_use]
     pub fn progress(&self) -> &Progress {
         &self.progress
     }

@@ -36,7 +36,6 @@ impl Children {
     }
 
     /// Returns the directory for the processes' data and logs.
-    #[must_use]
     pub fn directory(&self) -> &Path {
         &self.directory
     }
@@ -66,7 +65,6 @@ impl Children {
     }
 
     /// Returns the ids of the running processes.
-    #[must_use]
     pub fn pids(&self) -> Vec<u32> {
         self.running.values().map(|process| process.child.id()).collect()
     }

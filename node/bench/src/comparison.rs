@@ -99,7 +99,6 @@ impl Row {
 }
 
 /// Formats the rows as a Markdown table.
-#[must_use]
 pub fn table(rows: &[Row]) -> String {
     let mut cells = vec![HEADINGS.map(str::to_owned).to_vec()];
     cells.extend(rows.iter().map(Row::cells));

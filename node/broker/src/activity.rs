@@ -94,7 +94,6 @@ pub struct QueueActivity {
 impl QueueActivity {
     /// Returns the number of dead letters: all messages of a dead-letter queue, and otherwise
     /// those that cannot reach their destination.
-    #[must_use]
     pub fn dead_letters(&self) -> Option<u64> {
         let QueueStats { counts, stuck, .. } = self.stats?;
         let Counts { available, leased, scheduled, moving, .. } = counts;
@@ -195,7 +194,6 @@ impl VisibleActivity {
     }
 
     /// Whether all figures that findings depend on are known.
-    #[must_use]
     pub fn is_complete(&self) -> bool {
         // Like a rate, the progress of transfers is unknown until the second sample.
         let is_known = |queue: &QueueActivity| {
@@ -239,19 +237,16 @@ impl VisibleActivity {
     }
 
     /// Whether the leaders of all shards reported their groups. If not, some may be missing.
-    #[must_use]
     pub fn has_all_groups(&self) -> bool {
         self.all.has_all_groups
     }
 
     /// Returns the nodes that did not report their statistics.
-    #[must_use]
     pub fn unresponsive(&self) -> &[u32] {
         &self.all.unresponsive
     }
 
     /// Returns the time at which the statistics were collected, in milliseconds since 1970.
-    #[must_use]
     pub fn time_ms(&self) -> i64 {
         self.all.time_ms
     }

@@ -223,7 +223,6 @@ impl Broker {
     }
 
     /// Creates the session through which a connected client makes all its requests.
-    #[must_use]
     pub fn session(&self, listener: Listener, client: Client) -> Session {
         Session::new(self, Arc::clone(&self.counters), listener, client)
     }
@@ -240,13 +239,11 @@ impl Broker {
     }
 
     /// Returns the node's state if `kontiki dev` has started it on all interfaces.
-    #[must_use]
     pub fn open_dev(&self) -> Option<&DevNode> {
         self.services.dev.get().map(Arc::as_ref).filter(|dev| dev.listens_on_all())
     }
 
     /// Returns the authenticator for clients.
-    #[must_use]
     pub fn authenticator(&self) -> &Authenticator {
         &self.auth
     }
@@ -301,7 +298,6 @@ impl Broker {
     }
 
     /// Returns the task that reports the usage of [limits]. It runs until it is dropped.
-    #[must_use]
     pub fn watch_limits(&self, listeners: Box<dyn ListenerUsage>) -> BoxFuture<'static, ()> {
         let (node, gauges) = (Arc::clone(self.node()), self.limit_gauges.clone());
         Box::pin(limits::run(node, self.auth.clone(), listeners, gauges))
@@ -312,25 +308,21 @@ impl Broker {
     }
 
     /// See [`Session::is_congested`].
-    #[must_use]
     pub fn is_congested(&self) -> bool {
         self.node().router.is_congested()
     }
 
     /// Returns the memory budget for data buffered for clients.
-    #[must_use]
     pub fn memory(&self) -> Arc<Memory> {
         Arc::clone(&self.node().memory)
     }
 
     /// Returns the Raft gRPC service for the peer listener.
-    #[must_use]
     pub fn raft_service(&self) -> RaftServer<RaftService> {
         self.node().raft_service()
     }
 
     /// Returns the gRPC service for all other requests between nodes, for the peer listener.
-    #[must_use]
     pub fn peer_service(&self) -> InterceptedService<PeerServer<PeerService>, RecipientCheck> {
         let limit = self.node().options.route.message_bytes_max;
         let server = PeerServer::new(PeerService::new(self.clone()))
@@ -340,7 +332,6 @@ impl Broker {
     }
 
     /// Wraps a service of the peer listener, so that it also relays calls to other nodes.
-    #[must_use]
     pub fn relay<S>(&self, service: S, lookup: RelayLookup) -> Relay<S> {
         self.node().raft.relay(service, lookup)
     }
@@ -362,7 +353,6 @@ impl Broker {
     }
 
     /// Describes problems that need an operator's attention although the node serves clients.
-    #[must_use]
     pub fn warning(&self) -> Option<String> {
         let cluster = self.overview();
         let serious = cluster.problems.iter().filter(|it| it.kind.severity() > Severity::Notice);
@@ -372,7 +362,6 @@ impl Broker {
 
     /// Returns the cached cluster description (health, nodes and shards), about a second old. Sends
     /// no requests, so it is cheap to poll.
-    #[must_use]
     pub fn overview(&self) -> Arc<ClusterDescription> {
         self.cluster.latest()
     }
@@ -383,7 +372,6 @@ impl Broker {
     }
 
     /// Whether this node's copy of the catalog lists `node` as permanently removed.
-    #[must_use]
     pub fn has_left(&self, node: NodeId) -> bool {
         self.node().catalog.read(|catalog: &Catalog| {
             catalog.node(node).is_some_and(|node| node.state == NodeState::Removed)
@@ -392,7 +380,6 @@ impl Broker {
 
     /// Returns the placements of the added shards that cannot serve yet, according to this node's
     /// copy of the catalog.
-    #[must_use]
     pub fn starting_shards(&self) -> Vec<Placement> {
         self.node().catalog.read(|catalog: &Catalog| {
             catalog.placements().filter(|it| catalog.is_starting(it.shard)).cloned().collect()
@@ -400,7 +387,6 @@ impl Broker {
     }
 
     /// Whether this node has been removed from its cluster.
-    #[must_use]
     pub fn is_removed(&self) -> bool {
         self.cluster.is_removed()
     }
@@ -416,7 +402,6 @@ impl Broker {
     }
 
     /// Watches whether this node serves clients.
-    #[must_use]
     pub fn watch_serving(&self) -> tokio::sync::watch::Receiver<crate::ServingState> {
         self.node().watch_serving()
     }
@@ -468,13 +453,11 @@ impl Broker {
     }
 
     /// Returns this node's replication layer, for the simulation's checks.
-    #[must_use]
     pub fn raft(&self) -> &kontiki_raft::RaftNode {
         &self.node().raft
     }
 
     /// Returns the current status of this node's replicas.
-    #[must_use]
     pub fn shard_statuses(&self) -> Vec<kontiki_raft::Status> {
         self.node().raft.shards().iter().map(kontiki_raft::Shard::status).collect()
     }

@@ -27,13 +27,11 @@ pub struct DevNode {
 
 impl DevNode {
     /// Creates the state of a node that advertises the dialed address for these protocols.
-    #[must_use]
     pub fn new(dialed_protocols: Vec<Protocol>) -> Self {
         Self { dialed_protocols, ..Self::default() }
     }
 
     /// Whether the node listens on all interfaces.
-    #[must_use]
     pub fn listens_on_all(&self) -> bool {
         !self.dialed_protocols.is_empty()
     }

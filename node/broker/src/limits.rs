@@ -119,7 +119,6 @@ impl Survey {
     }
 
     /// Returns the highest usage of a limit, from 0 to 1.
-    #[must_use]
     pub fn ratio(&self, limit: Limit) -> f64 {
         self.0.get(&limit).map_or(0.0, |usage| usage.ratio)
     }

@@ -64,7 +64,6 @@ pub struct Owner {
 
 impl Owner {
     /// Returns the id, which is never used again.
-    #[must_use]
     pub fn id(&self) -> &str {
         &self.id
     }
@@ -75,7 +74,6 @@ impl Owner {
     }
 
     /// Whether the connection has ended.
-    #[must_use]
     pub fn is_closing(&self) -> bool {
         self.all.lock().get(&self.id) == Some(&true)
     }

@@ -24,7 +24,6 @@ impl Protocol {
         [Self::Grpc, Self::Kafka, Self::Http, Self::Sqs, Self::Amqp, Self::Kurrent, Self::Registry];
 
     /// Returns the protocol's name in metrics and logs.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Grpc => "grpc",

@@ -113,7 +113,6 @@ pub struct Listener {
 
 impl Listener {
     /// Returns the node's default listener for a protocol.
-    #[must_use]
     pub fn unnamed(protocol: Protocol) -> Self {
         Self { protocol, name: None }
     }
@@ -192,7 +191,6 @@ impl Session {
     }
 
     /// Returns the address of the client's connection, if known.
-    #[must_use]
     pub fn address(&self) -> Option<SocketAddr> {
         self.address
     }
@@ -205,40 +203,34 @@ impl Session {
     }
 
     /// Returns the address at which this client can reach `node`, if known.
-    #[must_use]
     pub fn client_address(&self, node: NodeId) -> Option<String> {
         self.services.topics.client_address(node, |node| self.advertised(node))
     }
 
     /// Returns the id of this node.
-    #[must_use]
     pub fn node(&self) -> NodeId {
         self.services.node.id
     }
 
     /// Whether this node's writes wait for an overloaded shard. A gateway then starts no more of a
     /// connection's writes than fit into its [`WriteWindow`](crate::WriteWindow).
-    #[must_use]
     pub fn is_congested(&self) -> bool {
         self.services.node.router.is_congested()
     }
 
     /// Returns the memory budget for data buffered for clients.
-    #[must_use]
     pub fn memory(&self) -> Arc<Memory> {
         Arc::clone(&self.services.node.memory)
     }
 
     /// Charges one request to the client's rate limit, and returns how long the client must pause.
     /// For protocols that throttle clients instead of rejecting their requests.
-    #[must_use]
     pub fn throttle_delay(&self) -> Duration {
         let usage = self.caller.client.usage();
         usage.map_or(Duration::ZERO, |usage| usage.charge_request())
     }
 
     /// Returns the client's identity and permissions.
-    #[must_use]
     pub fn client(&self) -> &Client {
         &self.caller.client
     }
@@ -265,20 +257,17 @@ impl Session {
     }
 
     /// Returns the cluster time in milliseconds since 1970. This node's own clock may be wrong.
-    #[must_use]
     pub fn time_ms(&self) -> i64 {
         self.services.node.time_ms()
     }
 
     /// Returns the wall-clock time on which a majority of nodes agree. Use it for timestamps
     /// exchanged with clients. It can jump, so measure durations with [`time_ms`](Self::time_ms).
-    #[must_use]
     pub fn wall_ms(&self) -> i64 {
         self.services.node.wall_ms()
     }
 
     /// Returns [`wall_ms`](Self::wall_ms) minus [`time_ms`](Self::time_ms); normally 0.
-    #[must_use]
     pub fn clock_skew_ms(&self) -> i64 {
         self.services.node.raft.clock_skew_ms()
     }

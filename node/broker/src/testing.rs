@@ -30,7 +30,6 @@ impl Dialer for NoPeers {
 }
 
 /// Returns the configuration of a test node. Its clock starts at `begin_ms` and follows tokio's.
-#[must_use]
 pub fn start(disk: &Disk, begin_ms: i64) -> BrokerConfig {
     // A restarted node must not draw the same random numbers again.
     static STARTS: AtomicU64 = AtomicU64::new(0);
@@ -122,7 +121,6 @@ impl TestNode {
     }
 
     /// Returns an anonymous gRPC session, which has all permissions.
-    #[must_use]
     pub fn session(&self) -> Session {
         self.broker.session(Listener::unnamed(Protocol::Grpc), Client::anonymous())
     }
@@ -154,7 +152,6 @@ impl TestNode {
 ///
 /// # Panics
 /// The file cannot be written.
-#[must_use]
 pub fn root_access(directory: &Path) -> access::Options {
     let path = directory.join("administrator");
     std::fs::write(&path, "root:correct horse\n").expect("the directory is writable");
@@ -187,7 +184,6 @@ impl Default for AuditFile {
 
 impl AuditFile {
     /// Returns node options that enable authentication and write the audit log to this file.
-    #[must_use]
     pub fn options(&self) -> access::Options {
         let audit_file = Some(self.path.clone());
         access::Options {

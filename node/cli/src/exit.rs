@@ -3,7 +3,6 @@
 pub use kontiki_server::{Exit, Failure};
 
 /// Returns the table of server exit statuses for `--help`.
-#[must_use]
 pub fn table() -> String {
     let mut text = String::from("Exit status:\n   0  stopped on request");
     for exit in Exit::ALL {

@@ -15,7 +15,6 @@ use kontiki_server::{config, profile};
 use kontiki_text as text;
 
 /// Parses the command line, runs the command and returns its exit status.
-#[must_use]
 pub fn main() -> ExitCode {
     let words = Vec::from_iter(std::env::args_os());
     let (cli, invocation) = invocation::parse(&words).unwrap_or_else(|error| {

@@ -166,7 +166,6 @@ impl EvaluationError {
     ///
     /// Such an error aborts the whole evaluation. Others can be absorbed by `&&` and `||`: for
     /// example, `error || true` is true.
-    #[must_use]
     pub fn is_limit(&self) -> bool {
         matches!(self, Self::BodyTooComplex | Self::TooCostly { .. } | Self::TooMuchMemory)
     }

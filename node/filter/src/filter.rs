@@ -118,7 +118,6 @@ impl Filter {
     }
 
     /// Whether the result can depend on the body.
-    #[must_use]
     pub fn reads_body(&self) -> bool {
         match &self.compiled.program {
             Program::Cel(expression) => expression.reads_body || self.has_search(),
@@ -127,7 +126,6 @@ impl Filter {
     }
 
     /// Whether the filter contains a text search.
-    #[must_use]
     pub fn has_search(&self) -> bool {
         matches!(&self.compiled.program, Program::Cel(it) if it.search_at.is_some())
     }
@@ -163,7 +161,6 @@ impl Filter {
     }
 
     /// Evaluates the filter on `message`, and returns the result with its cost.
-    #[must_use]
     pub fn evaluate_with_cost(&self, message: &Message<'_>) -> Evaluation {
         let mut budget = Budget::new(message.size());
         let parsed_before = message.parse_steps();
@@ -182,7 +179,6 @@ impl Filter {
     /// reports an error as a lost message. A body that is not JSON simply does not match if no
     /// filter could do better: it is empty, as in a tombstone; the filter is a policy, as in SNS;
     /// or it is plain text, and the expression tests for fields with `has()`.
-    #[must_use]
     pub fn route(&self, message: &Message<'_>) -> Evaluation {
         let evaluation = self.evaluate_with_cost(message);
         let is_unmatched = matches!(evaluation.matches, Err(EvaluationError::BodyNotJson { .. }))
@@ -194,13 +190,11 @@ impl Filter {
     }
 
     /// Returns the source text of the filter.
-    #[must_use]
     pub fn text(&self) -> &str {
         &self.compiled.text
     }
 
     /// Returns the language of the filter.
-    #[must_use]
     pub fn kind(&self) -> Kind {
         match &self.compiled.program {
             Program::Cel(_) => Kind::Cel,

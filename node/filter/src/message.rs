@@ -48,7 +48,6 @@ pub struct HeaderIter<'h, I> {
 
 impl<'h, I: Iterator<Item = (&'h str, &'h [u8])> + Clone> HeaderIter<'h, I> {
     /// Wraps an iterator that yields header names and values in order.
-    #[must_use]
     pub fn new(headers: I) -> Self {
         Self { headers, lifetime: PhantomData }
     }
@@ -95,7 +94,6 @@ pub struct Message<'a> {
 
 impl<'a> Message<'a> {
     /// Creates a view of a message without copying or parsing anything.
-    #[must_use]
     pub fn new<H: Headers>(
         headers: &'a H,
         key: Option<&'a [u8]>,
@@ -136,7 +134,6 @@ impl<'a> Message<'a> {
     }
 
     /// Returns the total length of the key, the headers and the body.
-    #[must_use]
     pub fn size(&self) -> usize {
         *self.size.get_or_init(|| {
             let mut bytes = self.body.len().saturating_add(self.key.map_or(0, <[u8]>::len));
@@ -194,7 +191,6 @@ impl<'a> Message<'a> {
     }
 
     /// Returns the cost of parsing the body, in steps; 0 until a filter reads the body.
-    #[must_use]
     pub fn parse_steps(&self) -> u64 {
         self.json.get().map_or(0, |parsed| parsed.steps)
     }

@@ -116,7 +116,6 @@ impl ListenerSecurity {
 
 impl AcceptOptions {
     /// Creates options from a connection limit and a first-byte timeout in milliseconds.
-    #[must_use]
     pub fn new(connections_max: usize, first_byte_ms: u64) -> Self {
         Self { connections_max, first_byte: Duration::from_millis(first_byte_ms) }
     }
@@ -214,13 +213,11 @@ impl Acceptor {
     }
 
     /// Returns the maximum number of concurrent connections.
-    #[must_use]
     pub fn connections_max(&self) -> usize {
         self.options.connections_max.min(self.budget.connections_max())
     }
 
     /// Returns a view of the connection limits. Call it after [`with_budget`](Self::with_budget).
-    #[must_use]
     pub fn usage(&self) -> ConnectionUsage {
         ConnectionUsage {
             name: Arc::clone(&self.name),
@@ -231,7 +228,6 @@ impl Acceptor {
     }
 
     /// Returns the TLS configuration, if the listener uses TLS.
-    #[must_use]
     pub fn tls(&self) -> Option<Arc<Tls>> {
         self.security.tls.as_ref().map(|(tls, _)| Arc::clone(tls))
     }

@@ -47,7 +47,6 @@ impl Authorization {
 
     /// Returns the credentials to authenticate with. The connection's client certificate is used
     /// only if the request has no `authorization` header.
-    #[must_use]
     pub fn credentials<'a>(&'a self, peer_info: &'a PeerInfo) -> Credentials<'a> {
         match (self, peer_info.certificate()) {
             (Self::Password(name, password), _) => Credentials::Password { name, password },

@@ -12,14 +12,12 @@ pub const REFUSAL: &str = "requests from web pages are refused: send the request
 
 /// Whether a port that serves no pages must refuse a request. Browsers send `Origin` with every
 /// method but GET and HEAD, also to the page's own origin.
-#[must_use]
 pub fn is_from_page(headers: &HeaderMap) -> bool {
     headers.contains_key(header::ORIGIN) || is_cross_site(headers)
 }
 
 /// Whether a page of another origin has caused a request. Browsers send `Sec-Fetch-Site` to HTTPS
 /// and loopback origins, and otherwise `Origin` with every POST.
-#[must_use]
 pub fn is_cross_site(headers: &HeaderMap) -> bool {
     if let Some(site) = headers.get("sec-fetch-site") {
         return site != "same-origin" && site != "none";
@@ -33,7 +31,6 @@ pub fn is_cross_site(headers: &HeaderMap) -> bool {
 
 /// Whether a browser has sent a request. A port on which a GET changes data needs this too, because
 /// a GET to a plain HTTP address has nothing that [`is_from_page`] recognizes.
-#[must_use]
 pub fn is_from_browser(headers: &HeaderMap) -> bool {
     let agent = headers.get(header::USER_AGENT);
     // A script can replace the user agent, but not remove the language. The `fetch` of Node.js

@@ -15,7 +15,6 @@ pub struct ConnectionBudget {
 
 impl ConnectionBudget {
     /// Creates a budget of `connections_max` concurrent connections.
-    #[must_use]
     pub fn new(connections_max: usize) -> Self {
         let connections_max = connections_max.min(Semaphore::MAX_PERMITS);
         Self { free: Arc::new(Semaphore::new(connections_max)), connections_max }

@@ -78,13 +78,11 @@ impl Connection {
     }
 
     /// Returns the peer's address, certificate and quota.
-    #[must_use]
     pub fn peer_info(&self) -> &PeerInfo {
         &self.peer_info
     }
 
     /// Whether the connection uses TLS.
-    #[must_use]
     pub fn is_encrypted(&self) -> bool {
         matches!(self.transport, Transport::Tls(_))
     }

@@ -223,14 +223,12 @@ impl<Q: QueueOperations> Consumer<Q> {
     }
 
     /// Whether the consumer may receive another message.
-    #[must_use]
     pub fn has_credit(&self) -> bool {
         self.credit > 0
     }
 
     /// Whether fewer than [`SETTLE_CALLS_MAX`] settle calls are in flight, so that another may
     /// start.
-    #[must_use]
     pub fn may_settle(&self) -> bool {
         self.settling.len() < SETTLE_CALLS_MAX
     }
@@ -498,7 +496,6 @@ impl<Q: QueueOperations> Consumer<Q> {
 
 /// Returns a long-poll time between `max_ms / 2` and `max_ms`. It varies by consumer ID, so that
 /// consumers do not all poll again at the same moment.
-#[must_use]
 pub fn staggered_wait_ms(consumer: &str, max_ms: u32) -> u32 {
     // Hash with FNV-1a, which has no random seed, so that simulations are reproducible.
     let mix = |hash: u32, byte: u8| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);

@@ -61,25 +61,21 @@ impl PeerInfo {
     }
 
     /// Returns the peer's address.
-    #[must_use]
     pub fn remote_address(&self) -> Option<SocketAddr> {
         self.0.remote_address
     }
 
     /// Returns the address at which this node accepted the connection.
-    #[must_use]
     pub fn local_address(&self) -> Option<SocketAddr> {
         self.0.local_address
     }
 
     /// Whether the connection uses TLS.
-    #[must_use]
     pub fn is_encrypted(&self) -> bool {
         self.0.is_encrypted
     }
 
     /// Returns the subject name of the client certificate, if one was presented.
-    #[must_use]
     pub fn certificate(&self) -> Option<&str> {
         self.0.certificate.as_deref()
     }

@@ -83,7 +83,6 @@ impl Tls {
     }
 
     /// Returns the expiry time of the current certificate, in seconds since the Unix epoch.
-    #[must_use]
     pub fn expires_s(&self) -> i64 {
         self.configs().bundle.own.expires_s
     }
@@ -93,7 +92,6 @@ impl Tls {
     }
 
     /// Returns an acceptor for incoming connections, with the current certificate.
-    #[must_use]
     pub fn acceptor(&self, kind: ListenerKind) -> TlsAcceptor {
         let current = self.configs();
         TlsAcceptor::from(Arc::clone(match kind {
@@ -105,7 +103,6 @@ impl Tls {
     }
 
     /// Returns a connector for connections to other nodes, with the current certificate.
-    #[must_use]
     pub fn connector(&self) -> TlsConnector {
         TlsConnector::from(Arc::clone(&self.configs().dial))
     }
@@ -129,7 +126,6 @@ impl Tls {
     }
 
     /// Returns the policy for plain-text connections.
-    #[must_use]
     pub fn plain_text(&self) -> PlainText {
         self.options.plain_text
     }

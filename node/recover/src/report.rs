@@ -86,7 +86,6 @@ pub struct Source {
 
 impl Report {
     /// Returns the report as lines of text.
-    #[must_use]
     pub fn lines(&self) -> Vec<String> {
         let Self { backup, cluster_id, rows, bytes, .. } = self;
         let mut lines = vec![format!(

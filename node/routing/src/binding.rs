@@ -76,26 +76,22 @@ pub struct Binding<'a> {
 
 impl<'a> Binding<'a> {
     /// Creates a binding with [`Syntax::Amqp`] and no arguments.
-    #[must_use]
     pub fn new(source: &'a str, destination: Destination<'a>, key: &'a str) -> Self {
         Self { source, destination, key, syntax: Syntax::Amqp, arguments: &[] }
     }
 
     /// Creates a binding to a queue.
-    #[must_use]
     pub fn to_queue(source: &'a str, queue: QueueId, key: &'a str) -> Self {
         Self::new(source, Destination::Queue(queue), key)
     }
 
     /// Creates a binding to another exchange.
-    #[must_use]
     pub fn to_exchange(source: &'a str, destination: &'a str, key: &'a str) -> Self {
         Self::new(source, Destination::Exchange(destination), key)
     }
 
     /// Creates a binding to another exchange that applies only to messages that satisfy the
     /// caller-defined condition `gate`.
-    #[must_use]
     pub fn to_gate(source: &'a str, gate: GateId, destination: &'a str, key: &'a str) -> Self {
         Self::new(source, Destination::Gate(gate, destination), key)
     }

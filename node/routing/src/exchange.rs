@@ -81,7 +81,6 @@ pub struct Declaration {
 
 impl Declaration {
     /// Creates a declaration that is not internal and has no alternate exchange.
-    #[must_use]
     pub fn new(kind: Kind) -> Self {
         Self { kind, internal: false, alternate: None }
     }

@@ -18,14 +18,12 @@ pub struct RouteOutput {
 
 impl RouteOutput {
     /// Creates an empty result.
-    #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
     /// Creates an empty result that also records the path of each message, for
     /// [`Table::hops`](crate::Table::hops).
-    #[must_use]
     pub fn traced() -> Self {
         let mut output = Self::default();
         output.traversal.hops = Some(Vec::new());
@@ -40,14 +38,12 @@ impl RouteOutput {
 
     /// Returns the destination queues of the last routed message, without duplicates and in no
     /// particular order. Empty after an error.
-    #[must_use]
     pub fn queues(&self) -> &[QueueId] {
         &self.traversal.queues
     }
 
     /// Whether the last message was routed to at least one queue, including through an alternate
     /// exchange.
-    #[must_use]
     pub fn is_routed(&self) -> bool {
         !self.traversal.queues.is_empty()
     }

@@ -83,13 +83,11 @@ impl Pattern {
     }
 
     /// Returns the pattern that matches only `key`, which may contain wildcards as text.
-    #[must_use]
     pub fn literal(key: &str) -> Self {
         Self { tokens: words(key).map(|word| Token::Word(word.into())).collect() }
     }
 
     /// Returns the text with which all matching keys start, and whether only that text matches.
-    #[must_use]
     pub fn prefix(&self) -> (String, bool) {
         let words = self.tokens.iter().map_while(|token| match token {
             Token::Word(word) => Some(&**word),
@@ -101,7 +99,6 @@ impl Pattern {
 
     /// Returns whether the routing key matches. Takes O(key words × pattern words) time for any
     /// pattern, does not allocate, and accepts keys of any length.
-    #[must_use]
     pub fn matches(&self, key: &str) -> bool {
         let mut tokens = &self.tokens[..];
         let mut rest = words(key);

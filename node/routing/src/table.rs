@@ -81,7 +81,6 @@ pub struct Table {
 impl Table {
     /// Creates an empty table. `seed` seeds its hash tables and should be unpredictable, so that
     /// clients cannot choose colliding names and keys. It does not affect routing results.
-    #[must_use]
     pub fn new(seed: u64) -> Self {
         let hasher = FixedState::with_seed(seed);
         Self {
@@ -179,7 +178,6 @@ impl Table {
     }
 
     /// Returns the declaration of an exchange, or `None` if it does not exist.
-    #[must_use]
     pub fn exchange(&self, name: &str) -> Option<&Declaration> {
         let id = self.names.get(name)?;
         Some(&self.exchanges.get(*id).declaration)
@@ -187,19 +185,16 @@ impl Table {
 
     /// Returns the number of bindings whose source is the exchange `name`, or 0 if it does not
     /// exist. AMQP's `if-unused` and auto-delete treat 0 as unused.
-    #[must_use]
     pub fn bindings_from(&self, name: &str) -> usize {
         self.names.get(name).map_or(0, |id| self.exchanges.get(*id).outgoing.len())
     }
 
     /// Returns the number of exchanges.
-    #[must_use]
     pub fn exchanges_len(&self) -> usize {
         self.exchanges.len()
     }
 
     /// Returns the number of bindings.
-    #[must_use]
     pub fn bindings_len(&self) -> usize {
         self.bindings.len()
     }

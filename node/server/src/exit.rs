@@ -44,7 +44,6 @@ impl Exit {
     ];
 
     /// Returns the numeric exit status.
-    #[must_use]
     pub fn code(self) -> u8 {
         match self {
             Self::Failed => 1,
@@ -61,7 +60,6 @@ impl Exit {
     }
 
     /// Returns a description and remedy, for `--help`.
-    #[must_use]
     pub fn meaning(self) -> &'static str {
         match self {
             Self::Failed => "general failure; see the error message",

@@ -20,7 +20,6 @@ pub fn set_commit(commit: &'static str) {
 }
 
 /// Returns the abbreviated commit that the program was built from, or `unknown`.
-#[must_use]
 pub fn commit() -> &'static str {
     COMMIT.get().copied().unwrap_or("unknown")
 }

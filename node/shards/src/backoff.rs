@@ -15,20 +15,17 @@ pub struct Backoff {
 
 impl Backoff {
     /// Creates a backoff. It is constant unless `longest_ms` exceeds `first_ms`.
-    #[must_use]
     pub const fn from_millis(first_ms: u64, longest_ms: u64) -> Self {
         Self::new(Duration::from_millis(first_ms), Duration::from_millis(longest_ms))
     }
 
     /// Creates a backoff. It is constant unless `longest` exceeds `first`.
-    #[must_use]
     pub const fn new(first: Duration, longest: Duration) -> Self {
         Self { first, longest, previous: Duration::ZERO }
     }
 
     /// Returns the delay that follows `previous`, which is zero before the first failure. For
     /// schedulers, which store a delay for each object.
-    #[must_use]
     pub fn after(&self, previous: Duration) -> Duration {
         previous.saturating_mul(2).min(self.longest).max(self.first)
     }

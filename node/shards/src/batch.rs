@@ -41,13 +41,11 @@ pub struct Record {
 
 /// Returns the time to add to the timeout of a background write of `bytes`: a second for every full
 /// 2 MiB. With a fixed timeout, a large message on a slow link would be retried forever.
-#[must_use]
 pub fn replication_time(bytes: usize) -> Duration {
     Duration::from_secs(bytes as u64 / (2 << 20))
 }
 
 /// Returns the batch limits for a topic with these settings.
-#[must_use]
 pub fn limits(options: &ProduceOptions, settings: &Settings) -> Limits {
     let decompressed = settings.message_bytes_max.saturating_mul(10).max(DECOMPRESSED_LIMIT_MIN);
     Limits {
@@ -125,7 +123,6 @@ pub fn finish(
 }
 
 /// Adds the topic's `message_bytes_max` setting to a "batch too large" error.
-#[must_use]
 pub fn explain_too_large(error: Error, settings: &Settings) -> Error {
     if error.code != Code::BATCH_TOO_LARGE {
         return error;
@@ -138,7 +135,6 @@ pub fn explain_too_large(error: Error, settings: &Settings) -> Error {
 }
 
 /// Returns the codec for a topic's compression setting.
-#[must_use]
 pub fn codec(wanted: settings::Compression) -> Compression {
     match wanted {
         settings::Compression::None => Compression::None,
@@ -160,7 +156,6 @@ fn compression_setting(codec: Compression) -> settings::Compression {
 }
 
 /// Returns the batch metadata that the state machine needs.
-#[must_use]
 pub fn header(batch: &Batch) -> BatchHeader {
     let header = batch.header();
     let base_timestamp = match header.timestamp_type {

@@ -32,7 +32,6 @@ pub struct OpenBatch {
 
 impl OpenBatch {
     /// Iterates over the records.
-    #[must_use]
     pub fn records(&self) -> RecordRefs<'_> {
         self.batch.record_refs(&self.decompressed, &STORED_LIMITS)
     }

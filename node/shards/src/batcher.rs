@@ -61,7 +61,6 @@ pub struct Batcher<T> {
 
 impl<T: BatchedCall> Batcher<T> {
     /// Creates a batcher that buffers at most `messages_max` messages for all partitions.
-    #[must_use]
     pub fn new(node: &Arc<Node>, messages_max: usize) -> Self {
         Self { node: Arc::clone(node), buffer: Mutex::new(CallBuffer::new(messages_max)) }
     }

@@ -12,7 +12,6 @@ pub struct Budget {
 
 impl Budget {
     /// Creates a budget of `limit` bytes with nothing reserved.
-    #[must_use]
     pub fn new(limit: usize) -> Arc<Self> {
         Arc::new(Self { used: AtomicUsize::new(0), limit })
     }

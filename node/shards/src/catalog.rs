@@ -132,7 +132,6 @@ impl CatalogCopy {
 
     /// Returns the replica orders. They are computed once per version, because that balances the
     /// leaders of all shards.
-    #[must_use]
     pub fn replica_orders(&self) -> Arc<ReplicaOrders> {
         self.read(|catalog| {
             let mut cached = self.orders.lock().unwrap_or_else(PoisonError::into_inner);
@@ -162,7 +161,6 @@ impl CatalogCopy {
     }
 
     /// Returns the cluster's feature level, or the floor if that is higher.
-    #[must_use]
     pub fn feature_level(&self) -> FeatureLevel {
         let level = self.read(|catalog| catalog.cluster().map(|cluster| cluster.feature_level));
         level.unwrap_or_default().max(FeatureLevel::FLOOR)
@@ -174,7 +172,6 @@ impl CatalogCopy {
     }
 
     /// Whether the cluster is known to have reached the floor, so that services may run.
-    #[must_use]
     pub fn is_at_floor(&self) -> bool {
         self.floor.initialized()
     }
@@ -197,7 +194,6 @@ impl CatalogCopy {
     }
 
     /// Whether restored topics may have the ids of topics that were deleted before the restore.
-    #[must_use]
     pub fn has_reused_ids(&self) -> bool {
         self.has_reused_ids.load(Ordering::Acquire)
     }
@@ -261,7 +257,6 @@ impl CatalogCopy {
 
     /// Whether this copy of the catalog has every acknowledged change. Call it before
     /// [`read`](Self::read), never inside the closure.
-    #[must_use]
     pub fn is_current(&self) -> bool {
         match self.lease_end_ms.load(Ordering::Acquire) {
             0 => false,
@@ -389,7 +384,6 @@ impl CatalogCopy {
     }
 
     /// Returns a topic's settings, or the defaults if the topic does not exist.
-    #[must_use]
     pub fn settings_of(&self, topic: TopicId) -> Settings {
         self.read(|catalog| catalog.topic(topic).map(|topic| topic.settings())).unwrap_or_default()
     }

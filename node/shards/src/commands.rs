@@ -18,20 +18,17 @@ use crate::route::{ProposeOptions, Retries, Routing};
 
 impl Node {
     /// Whether the cluster has reached a feature level, so that all nodes support its features.
-    #[must_use]
     pub fn supports(&self, level: FeatureLevel) -> bool {
         self.feature_level() >= level
     }
 
     /// Returns the end of a grace period that begins now.
-    #[must_use]
     pub fn grace_until_ms(&self) -> i64 {
         self.time_ms().saturating_add(kontiki_state::grace::PERIOD_MS)
     }
 
     /// The cluster's feature level, according to this node's copy of the catalog. It is at least
     /// the floor, because services start only there.
-    #[must_use]
     pub fn feature_level(&self) -> FeatureLevel {
         self.catalog.feature_level()
     }

@@ -28,7 +28,6 @@ pub enum DeadLetterRoute {
 
 impl DeadLetterRoute {
     /// Returns the route of a queue that has a dead-letter queue or exchange.
-    #[must_use]
     pub fn of(catalog: &Catalog, queue: TopicId, settings: &QueueSettings) -> Option<Self> {
         if let Some(name) = &settings.dead_letter {
             return Some(Self::Queue(name.clone()));

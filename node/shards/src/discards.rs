@@ -56,7 +56,6 @@ impl Reason {
     ];
 
     /// Returns the name in metrics, and in reports between nodes.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::GroupMissed => "group_missed",
@@ -111,7 +110,6 @@ impl Discards {
     }
 
     /// Returns the reason, object and count of the recent discards, and forgets the others.
-    #[must_use]
     pub fn recent(&self) -> Vec<(Reason, String, u64)> {
         let mut found = Vec::new();
         for (reason, objects) in self.lock().iter_mut() {

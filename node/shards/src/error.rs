@@ -60,7 +60,6 @@ impl Kind {
     ];
 
     /// Returns the kind's name in metrics and logs.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Invalid => "invalid",
@@ -79,7 +78,6 @@ impl Kind {
 
     /// Returns the number that represents this error kind between nodes and in
     /// `kontiki.v1.ErrorKind`.
-    #[must_use]
     pub fn number(self) -> u32 {
         match self {
             Self::Invalid => 1,
@@ -98,7 +96,6 @@ impl Kind {
 
     /// Returns the kind for a number. Unknown numbers, as from a newer release, map to
     /// [`Kind::Internal`].
-    #[must_use]
     pub fn from_number(number: u32) -> Self {
         Self::ALL.into_iter().find(|kind| kind.number() == number).unwrap_or(Self::Internal)
     }
@@ -126,27 +123,23 @@ pub struct Error {
 
 impl Error {
     /// Creates an error without a leader hint or retry delay.
-    #[must_use]
     pub fn new(kind: Kind, code: Code, detail: impl Into<String>) -> Self {
         Self { kind, code, detail: detail.into(), leader: None, retry_after_ms: 0, resume_at: None }
     }
 
     /// A request field has an invalid value.
-    #[must_use]
     pub fn invalid(field: &str, value: impl std::fmt::Display, expected: &str) -> Self {
         let detail = format!("{field} is {value}, expected {expected}");
         Self::new(Kind::Invalid, Code::INVALID_FIELD, detail)
     }
 
     /// The topic does not exist.
-    #[must_use]
     pub fn unknown_topic(name: &str) -> Self {
         let detail = format!("topic {name} does not exist: create it, or correct the name");
         Self::new(Kind::NotFound, Code::UNKNOWN_TOPIC, detail)
     }
 
     /// The partition number is out of range for the topic.
-    #[must_use]
     pub fn unknown_partition(topic: &str, partition: u32, count: usize) -> Self {
         let detail = format!(
             "topic {topic} has no partition {partition}: it has {count}, numbered from 0; add \
@@ -156,7 +149,6 @@ impl Error {
     }
 
     /// A limit of this node is reached; the request was not applied.
-    #[must_use]
     pub fn throttled(limit_name: &str, limit: usize, retry_after_ms: u32) -> Self {
         let detail = format!(
             "this node has reached its limit {limit_name} = {limit}: retry after {retry_after_ms} \
@@ -166,7 +158,6 @@ impl Error {
     }
 
     /// This node is not the leader; the request was not applied.
-    #[must_use]
     pub fn not_leader(subject: &str, leader: Option<NodeId>) -> Self {
         let detail = match leader {
             Some(node) => {
@@ -180,7 +171,6 @@ impl Error {
     }
 
     /// The deadline passed before a leader accepted the request; it was not applied.
-    #[must_use]
     pub fn leader_timeout(subject: &str) -> Self {
         let detail = format!(
             "no leader responded in time for {subject}; the request was not applied: retry, and \
@@ -190,7 +180,6 @@ impl Error {
     }
 
     /// The request timed out or its connection failed after it was sent; it may have been applied.
-    #[must_use]
     pub fn outcome_unknown(subject: &str) -> Self {
         let detail = format!(
             "timed out waiting for {subject}; the request may have been applied, or may still be: \
@@ -200,28 +189,24 @@ impl Error {
     }
 
     /// The node is shutting down; the request was not applied.
-    #[must_use]
     pub fn stopping() -> Self {
         let detail = "this node is shutting down; the request was not applied: use another node";
         Self::new(Kind::Unavailable, Code::STOPPING, detail)
     }
 
     /// The partition is moving to another shard; the request was not applied.
-    #[must_use]
     pub fn moved() -> Self {
         let detail = "the partition is moving to another shard; the request was not applied: retry";
         Self::new(Kind::Unavailable, Code::PARTITION_MOVED, detail)
     }
 
     /// Whether a move has refused the request, which should be repeated on the current shard.
-    #[must_use]
     pub fn is_moved(&self) -> bool {
         self.code == Code::PARTITION_MOVED && self.kind == Kind::Unavailable
     }
 
     /// Returns the error that ends a stream because the client's credentials or permissions have
     /// changed.
-    #[must_use]
     pub fn permissions_changed() -> Self {
         let detail = "the credentials are no longer valid or the permissions have changed: retry \
                       the request";
@@ -229,7 +214,6 @@ impl Error {
     }
 
     /// An internal error, which indicates a bug.
-    #[must_use]
     pub fn internal(detail: impl Into<String>) -> Self {
         Self::new(Kind::Internal, Code::INTERNAL, detail)
     }
@@ -246,7 +230,6 @@ impl Error {
     /// This does not mean that a retry is safe: after [`Kind::Unknown`] the request may have been
     /// applied, so only an idempotent request may be sent again. Callers set their own deadline and
     /// should wait for [`retry_after`](Self::retry_after).
-    #[must_use]
     pub fn is_retryable(&self) -> bool {
         match self.kind {
             Kind::NotLeader | Kind::Throttled | Kind::Unavailable | Kind::Unknown => true,
@@ -263,7 +246,6 @@ impl Error {
     /// Whether the request was not applied because there was no working leader. The node retries
     /// such errors itself. It passes other retryable errors, such as a full disk, to the client as
     /// backpressure.
-    #[must_use]
     pub fn is_failover(&self) -> bool {
         let codes = [
             Code::NO_LEADER,
@@ -276,13 +258,11 @@ impl Error {
     }
 
     /// Whether the error concerns one damaged record batch, so that other batches can be read.
-    #[must_use]
     pub fn is_damaged_batch(&self) -> bool {
         matches!(self.code, Code::BATCH_LOST | Code::BATCH_DAMAGED)
     }
 
     /// Returns the suggested retry delay, if any.
-    #[must_use]
     pub fn retry_after(&self) -> Option<Duration> {
         (self.retry_after_ms > 0).then(|| Duration::from_millis(self.retry_after_ms.into()))
     }

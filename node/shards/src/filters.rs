@@ -38,7 +38,6 @@ pub fn verdict(matches: Result<bool, EvaluationError>) -> Result<Option<bool>, E
 }
 
 /// Whether `error` comes from [`verdict`].
-#[must_use]
 pub fn is_limit(error: &Error) -> bool {
     error.kind == Kind::Invalid && error.detail.contains(LIMIT_REACHED)
 }

@@ -229,7 +229,6 @@ impl ReadContext<'_> {
     }
 
     /// Returns the error for a partition that is not in the shard: deleted, or still being created.
-    #[must_use]
     pub fn missing_error(&self, id: u64) -> Error {
         let known = self.node.catalog.read(|catalog| catalog.partition(PartitionId(id)).is_some());
         if !known {
@@ -278,7 +277,6 @@ fn live(state: PartitionState) -> Result<PartitionState, Error> {
 }
 
 /// Returns the error for a partition that is not live: it is moving, or else deleted.
-#[must_use]
 pub fn absent_error(state: &PartitionState) -> Error {
     if state.is_moving() { Error::moved() } else { deleted_error() }
 }
@@ -294,7 +292,6 @@ pub fn is_purged(view: &dyn View, space: Space, id: PartitionId) -> StorageResul
 }
 
 /// Returns the error for a deleted partition.
-#[must_use]
 pub fn deleted_error() -> Error {
     let detail = "the topic or queue was deleted: correct the name, or stop reading it";
     Error::new(Kind::NotFound, Code::UNKNOWN_PARTITION, detail)

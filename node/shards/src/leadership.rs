@@ -27,7 +27,6 @@ impl Node {
 
     /// Returns the data shards that this node leads, except those that are being restored. Their
     /// rows are incomplete, and on a standby they stay so for months. A fenced cluster has none.
-    #[must_use]
     pub fn maintained_shards(&self) -> Vec<Shard> {
         if self.catalog.read(|catalog| catalog.fence().is_some()) {
             return Vec::new();
@@ -82,7 +81,6 @@ pub struct LedPartitions {
 
 impl LedPartitions {
     /// Tracks the active topics that `selects` accepts.
-    #[must_use]
     pub fn new(selects: fn(&Topic) -> bool) -> Self {
         Self { selects, version: None, topics: BTreeMap::new() }
     }

@@ -145,7 +145,6 @@ impl Drop for Share {
 
 impl Share {
     /// Returns the reserved bytes.
-    #[must_use]
     pub fn bytes(&self) -> usize {
         self.bytes
     }
@@ -180,7 +179,6 @@ impl Share {
     }
 
     /// Returns the error for a failed [`grow`](Self::grow), and counts it in the metrics.
-    #[must_use]
     pub fn limit_error(&self, bytes: usize, purpose: Purpose) -> Error {
         self.memory.limit_error(self.brief() + bytes, purpose)
     }
@@ -188,7 +186,6 @@ impl Share {
 
 impl Memory {
     /// Creates a budget with nothing reserved.
-    #[must_use]
     pub fn new(options: MemoryOptions) -> Arc<Self> {
         Arc::new(Self {
             options,
@@ -204,7 +201,6 @@ impl Memory {
     }
 
     /// Returns the size of the budget, in bytes.
-    #[must_use]
     pub fn limit(&self) -> usize {
         match self.options.client_bytes_max {
             0 => CLIENT_BYTES_DEFAULT,
@@ -213,26 +209,22 @@ impl Memory {
     }
 
     /// Returns the bytes that count against the limit of producers, and that limit.
-    #[must_use]
     pub fn write_usage(&self) -> (usize, usize) {
         let lasting = self.lasting.load(Ordering::Relaxed);
         (self.brief.load(Ordering::Relaxed), Purpose::Write.limit_within(self.limit(), lasting))
     }
 
     /// Returns the lasting bytes, and the amount at which they leave no room for a new connection.
-    #[must_use]
     pub fn connection_usage(&self) -> (usize, usize) {
         (self.lasting.load(Ordering::Relaxed), Purpose::Open.limit_within(self.limit(), 0))
     }
 
     /// Returns the bytes that are currently reserved.
-    #[must_use]
     pub fn used(&self) -> usize {
         self.brief.load(Ordering::Relaxed) + self.lasting.load(Ordering::Relaxed)
     }
 
     /// Describes the shortage, if connections are at their limit or a client was recently rejected.
-    #[must_use]
     pub fn shortage(&self) -> Option<String> {
         let throttled_at = *self.throttled_at.lock().unwrap_or_else(PoisonError::into_inner);
         let (lasting, max) = self.connection_usage();
@@ -363,7 +355,6 @@ impl Memory {
     }
 
     /// Returns the error for a failed reservation, and counts it in the metrics.
-    #[must_use]
     pub fn limit_error(&self, bytes: usize, purpose: Purpose) -> Error {
         self.rejected.inc();
         let (used, limit) = (self.used(), self.limit());
@@ -388,7 +379,6 @@ impl Memory {
 
     /// Whether more than half of the limit of producers is in use. If so, pass new responses to
     /// [`watch`](Self::watch), so that they can be aborted if their client stops reading.
-    #[must_use]
     pub fn is_under_pressure(&self) -> bool {
         let (used, limit) = self.write_usage();
         used > limit / 2
@@ -396,7 +386,6 @@ impl Memory {
 
     /// Returns the read size for a client that accepts up to `requested` bytes; smaller if memory
     /// is low.
-    #[must_use]
     pub fn read_size(&self, requested: u32) -> u32 {
         // Reads that exceed the limit of producers would block them.
         let (used, limit) = self.write_usage();
@@ -454,7 +443,6 @@ impl Memory {
     }
 
     /// Returns the collector of the memory metrics.
-    #[must_use]
     pub fn metrics(self: &Arc<Self>) -> MemoryMetrics {
         MemoryMetrics(Arc::clone(self))
     }

@@ -54,13 +54,11 @@ impl CatalogCopy {
 
 impl Node {
     /// Returns the shard that hosts a partition, or `known` if the catalog does not list it.
-    #[must_use]
     pub fn shard_of(&self, partition: PartitionId, known: ShardId) -> ShardId {
         self.catalog.shard_of(partition, known)
     }
 
     /// Whether any partition has an unfinished move.
-    #[must_use]
     pub fn has_moves(&self) -> bool {
         self.catalog.read(|catalog| catalog.unfinished_moves().next().is_some())
     }

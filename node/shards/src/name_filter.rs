@@ -11,19 +11,16 @@ pub struct NameFilter(Option<Predicate>);
 
 impl NameFilter {
     /// Allows all names.
-    #[must_use]
     pub fn all() -> Self {
         Self(None)
     }
 
     /// Allows the names that satisfy the predicate.
-    #[must_use]
     pub fn matching(predicate: impl Fn(&str) -> bool + Send + Sync + 'static) -> Self {
         Self(Some(Arc::new(predicate)))
     }
 
     /// Whether the client may see `name`.
-    #[must_use]
     pub fn allows(&self, name: &str) -> bool {
         self.0.as_ref().is_none_or(|predicate| predicate(name))
     }

@@ -295,7 +295,6 @@ impl Node {
     }
 
     /// Returns the Raft gRPC service, for the peer listener.
-    #[must_use]
     pub fn raft_service(&self) -> RaftServer<RaftService> {
         self.raft.service()
     }
@@ -334,7 +333,6 @@ impl Node {
     }
 
     /// Whether at most half of `broker.produce.in_flight_bytes_max` is reserved.
-    #[must_use]
     pub fn has_spare_write_budget(&self) -> bool {
         self.writes.is_half_free()
     }
@@ -347,31 +345,26 @@ impl Node {
 
     /// Returns the time that the cluster's nodes agree on, in milliseconds since 1970. Unlike the
     /// local wall clock, it never jumps.
-    #[must_use]
     pub fn time_ms(&self) -> i64 {
         self.raft.time_ms()
     }
 
     /// Returns 16 random bytes.
-    #[must_use]
     pub fn random(&self) -> [u8; 16] {
         (self.random)()
     }
 
     /// Returns a unique name of 32 random hexadecimal digits.
-    #[must_use]
     pub fn random_name(&self) -> String {
         format!("{:032x}", u128::from_be_bytes(self.random()))
     }
 
     /// Returns the deadline for a request that does not specify one.
-    #[must_use]
     pub fn default_deadline(&self) -> Instant {
         Instant::now() + Duration::from_millis(self.options.route.timeout_ms)
     }
 
     /// Returns the data shards that this node leads.
-    #[must_use]
     pub fn led_shards(&self) -> Vec<Shard> {
         let shards = self.raft.shards().into_iter();
         let led = shards.filter(|shard| shard.id() != ShardId::CATALOG && is_ready_leader(shard));
@@ -400,7 +393,6 @@ impl Node {
 }
 
 /// Whether a replica is its shard's leader, has applied its whole log, and has not failed.
-#[must_use]
 pub fn is_ready_leader(shard: &Shard) -> bool {
     shard.role().ready && !shard.has_failed()
 }

@@ -252,7 +252,6 @@ impl Flow {
     }
 
     /// Returns the size to which a response should be cut now.
-    #[must_use]
     pub fn room(&self) -> u64 {
         let state = self.outbox.lock();
         state.turns.free(state.backlog_limit()).max(state.fragment_bytes() as u64)
@@ -334,19 +333,16 @@ pub struct Reservation {
 
 impl Reservation {
     /// Returns the flow that has made it.
-    #[must_use]
     pub fn flow(&self) -> &Flow {
         &self.flow
     }
 
     /// Returns its size.
-    #[must_use]
     pub fn bytes(&self) -> u64 {
         self.charge.bytes
     }
 
     /// Whether the turn has come.
-    #[must_use]
     pub fn is_granted(&self) -> bool {
         !self.has_waited || !self.flow.outbox.lock().turns.is_waiting(self.ticket)
     }
@@ -374,26 +370,22 @@ pub async fn release_if_slow<F: Future>(
 }
 
 /// Whether a response of `bytes` may be sent on reservations of `reserved`, which are estimates.
-#[must_use]
 pub fn is_covered(bytes: u64, reserved: u64) -> bool {
     bytes <= 2 * reserved
 }
 
 /// Returns the total size of a response's payloads.
-#[must_use]
 pub fn payload_bytes(payloads: &[Bytes]) -> u64 {
     payloads.iter().map(|payload| payload.len() as u64).sum()
 }
 
 /// Returns the time at which a read stops waiting for its turn, if it waits for data `until` a
 /// time. Its response then has time to arrive before the `deadline`.
-#[must_use]
 pub fn turn_deadline(until: Instant, deadline: Instant) -> Instant {
     until.min(deadline) + deadline.saturating_duration_since(until) / 2
 }
 
 /// Returns the error of a read whose turn has not come in time.
-#[must_use]
 pub fn full_link_error() -> Error {
     let detail = "other readers fill the network link from the leader to this node: retry, read \
                   through the leader's node, or add bandwidth";

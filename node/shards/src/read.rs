@@ -166,7 +166,6 @@ impl Node {
     }
 
     /// Returns the error for a response whose number of parts does not match the request.
-    #[must_use]
     pub fn wrong_part_count(shard: ShardId) -> Error {
         Error::internal(format!("the response from shard {shard} has the wrong number of parts"))
     }

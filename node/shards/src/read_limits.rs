@@ -33,7 +33,6 @@ pub struct ReadLimits {
 
 impl ReadLimits {
     /// Creates the limits. `gauge` reports the number of waiting reads.
-    #[must_use]
     pub fn new(options: &FetchOptions, gauge: Gauge, memory: &Arc<Memory>) -> Self {
         Self {
             batches: BatchCache::new(memory.limit()),
@@ -51,7 +50,6 @@ impl ReadLimits {
     }
 
     /// The interval at which a waiting read rechecks, in case it missed a notification.
-    #[must_use]
     pub fn recheck_interval(&self) -> Duration {
         self.recheck_interval
     }

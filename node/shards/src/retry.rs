@@ -77,7 +77,6 @@ where
 
 impl Node {
     /// Returns the constant backoff for requests that a leader change interrupts.
-    #[must_use]
     pub fn backoff(&self) -> Backoff {
         Backoff::from_millis(self.options.route.retry_ms, self.options.route.retry_ms)
     }

@@ -51,7 +51,6 @@ pub enum Isolation {
 
 impl ServingState {
     /// Whether the node is isolated, fully or partly.
-    #[must_use]
     pub fn is_cut_off(self) -> bool {
         matches!(self, Self::PartlyIsolated | Self::Isolated)
     }
@@ -81,7 +80,6 @@ impl ServingState {
 
 impl Node {
     /// Watches whether this node serves clients.
-    #[must_use]
     pub fn watch_serving(&self) -> watch::Receiver<ServingState> {
         self.serving.subscribe()
     }
@@ -118,13 +116,11 @@ impl Node {
 
     /// Whether this node is fully [isolated](ServingState::Isolated). Takes no lock while the node
     /// is not cut off.
-    #[must_use]
     pub fn is_isolated(&self) -> bool {
         self.router.is_isolated() && *self.serving.borrow() == ServingState::Isolated
     }
 
     /// Whether shutdown has started.
-    #[must_use]
     pub fn is_stopping(&self) -> bool {
         *self.serving.borrow() == ServingState::Stopping
     }

@@ -71,7 +71,6 @@ impl Inbox {
     }
 
     /// Returns the credit that the leader was last told.
-    #[must_use]
     pub fn credit(&self) -> Credit {
         *self.credit.borrow()
     }
@@ -86,7 +85,6 @@ impl Inbox {
     }
 
     /// Whether no event is waiting.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.events.is_empty()
     }
@@ -136,7 +134,6 @@ impl DeliverySender {
     }
 
     /// Whether the window has room for another delivery.
-    #[must_use]
     pub fn has_room(&self) -> bool {
         self.sent_bytes.saturating_sub(self.credits.borrow().taken_bytes) < WINDOW_BYTES
     }

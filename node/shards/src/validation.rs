@@ -39,7 +39,6 @@ struct Requirement {
 
 impl<'a> Validation<'a> {
     /// Begins the validation of a request.
-    #[must_use]
     pub fn new(node: &'a Node) -> Self {
         Self { node, required: BTreeMap::new(), validator: None }
     }
@@ -147,7 +146,6 @@ fn split(error: &Error) -> Option<(&str, &str)> {
 }
 
 /// Returns the index of the refused message in its batch, if `error` is a schema violation.
-#[must_use]
 pub fn refused_index(error: &Error) -> Option<usize> {
     split(error)?.0.parse().ok()
 }

@@ -11,21 +11,18 @@ use crate::node::Node;
 impl Node {
     /// Returns the wall-clock time according to a majority of the nodes, in milliseconds
     /// since 1970. It can jump backward.
-    #[must_use]
     pub fn wall_ms(&self) -> i64 {
         self.time_ms().saturating_add(self.raft.clock_skew_ms())
     }
 
     /// Returns the timestamp for a record that the client sent without one. It ignores backward
     /// jumps of the wall clocks, which would make retention delete the record early.
-    #[must_use]
     pub fn timestamp_ms(&self) -> i64 {
         self.time_ms().saturating_add(self.raft.clock_skew_ms().max(0))
     }
 
     /// Builds the Raft command for an append. If the wall-clock time differs from the cluster's
     /// monotonic clock, the command also carries the wall-clock time.
-    #[must_use]
     pub fn append_command(&self, append: Append) -> Command {
         match self.append_wall_ms() {
             Some(wall_ms) => Command::AppendAt { append, wall_ms },
@@ -35,7 +32,6 @@ impl Node {
 
     /// Returns the wall-clock time that an append must carry; `None` if it equals the cluster's
     /// monotonic clock.
-    #[must_use]
     pub fn append_wall_ms(&self) -> Option<i64> {
         (self.raft.clock_skew_ms() != 0).then(|| self.wall_ms())
     }

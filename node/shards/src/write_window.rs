@@ -58,7 +58,6 @@ impl WriteWindow {
     pub const BYTES_MIN: usize = 512 << 10;
 
     /// Returns a window with a limit of `initial` bytes.
-    #[must_use]
     pub fn new(initial: usize) -> Self {
         Self {
             in_flight: Budget::new(usize::MAX),
@@ -71,13 +70,11 @@ impl WriteWindow {
     }
 
     /// Whether another write may start.
-    #[must_use]
     pub fn is_open(&self) -> bool {
         self.in_flight.used() < self.limit
     }
 
     /// Returns the size to which a write should be cut: the free bytes, or a quarter of the limit.
-    #[must_use]
     pub fn room(&self) -> usize {
         self.limit.saturating_sub(self.in_flight.used()).max(self.limit / 4)
     }

@@ -18,7 +18,6 @@ static REPORT: OnceLock<fn(&Location<'_>)> = OnceLock::new();
 ///
 /// # Panics
 /// On an underflow in this crate's tests, or after [`make_fatal`].
-#[must_use]
 #[track_caller]
 pub fn subtract<T: Default + PartialOrd + Sub<Output = T>>(total: T, amount: T) -> T {
     if amount <= total {

@@ -311,7 +311,6 @@ pub mod by_partition {
     }
 
     /// Whether the field is omitted.
-    #[must_use]
     pub fn is_nil<T>(map: &BTreeMap<PartitionId, T>) -> bool {
         map.is_empty()
     }

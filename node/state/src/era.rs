@@ -26,7 +26,6 @@ impl Era {
     pub const FIRST: Self = Self(0);
 
     /// Returns the era (period between restores) that a restore at the given time starts.
-    #[must_use]
     pub fn at(time_ms: i64) -> Self {
         Self(u64::try_from(time_ms).unwrap_or(0).min(ERA_MAX))
     }
@@ -44,14 +43,12 @@ impl Era {
 
     /// Returns the first id that the catalog issues after this restore. It exceeds all earlier ids,
     /// unless over 1,024 were issued per millisecond.
-    #[must_use]
     pub fn first_id(self) -> u64 {
         self.0 << 10
     }
 
     /// Returns the first lease or sequence number to use after this restore. It exceeds all earlier
     /// ones, unless over a million were issued per millisecond.
-    #[must_use]
     pub fn first_sequence(self) -> u64 {
         self.0 << 20
     }
@@ -89,7 +86,6 @@ pub struct EraStarts(#[n(0)] Vec<(u64, Era)>);
 
 impl EraStarts {
     /// Returns the era (period between restores) in which the message at this offset was stored.
-    #[must_use]
     pub fn era_of(&self, offset: Offset) -> Era {
         let found = self.0.iter().rfind(|(start, _)| *start <= offset.0);
         found.map_or(Era::FIRST, |(_, era)| *era)

@@ -171,7 +171,6 @@ pub fn check_row(space: Space, row_key: &[u8], value: &[u8]) -> Result<(), Error
 ///
 /// # Panics
 /// If `shard_count` is 0.
-#[must_use]
 pub fn shard_of(name: &str, shard_count: u32) -> ShardId {
     ShardId(1 + crc32c::crc32c(name.as_bytes()) % shard_count)
 }

@@ -23,7 +23,6 @@ static ENABLED: std::sync::OnceLock<ModelMutant> = std::sync::OnceLock::new();
 #[cfg(feature = "faults")]
 impl ModelMutant {
     /// Returns the bug with this name in `tests/model/mutants.py`.
-    #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         match name {
             "compression-refuses-small-records" => Some(Self::CompressionRefusesSmallRecords),
@@ -41,7 +40,6 @@ impl ModelMutant {
     }
 
     /// Whether this bug is enabled in this process.
-    #[must_use]
     pub fn is_enabled(self) -> bool {
         ENABLED.get() == Some(&self)
     }
@@ -50,7 +48,6 @@ impl ModelMutant {
 #[cfg(not(feature = "faults"))]
 impl ModelMutant {
     /// Whether this bug is enabled in this process.
-    #[must_use]
     pub const fn is_enabled(self) -> bool {
         false
     }

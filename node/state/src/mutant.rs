@@ -132,7 +132,6 @@ pub enum Mutant {
 
 /// Whether this deliberate bug is enabled in this process.
 #[cfg(not(feature = "mutants"))]
-#[must_use]
 pub const fn is(_: Mutant) -> bool {
     false
 }
@@ -157,7 +156,6 @@ mod armed {
     }
 
     /// Whether this deliberate bug is enabled in this process.
-    #[must_use]
     pub fn is(mutant: Mutant) -> bool {
         ARMED.load(Ordering::Relaxed) == mutant as u8 + 1
     }

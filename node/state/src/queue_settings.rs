@@ -281,7 +281,6 @@ impl QueueSettings {
 
     /// Returns the default settings for a new queue at the given feature level. Existing queues
     /// keep their settings.
-    #[must_use]
     pub fn defaults_at(level: FeatureLevel) -> Self {
         let has_explicit_backoff = level >= FeatureLevel::BACKOFF_FLOOR;
         Self { backoff: Backoff::NEW_QUEUE_DEFAULT, has_explicit_backoff, ..Self::default() }
@@ -289,7 +288,6 @@ impl QueueSettings {
 
     /// Whether an existing queue's settings match `requested`. A queue without a backoff also
     /// matches a request for the default backoff, which older queues lack.
-    #[must_use]
     pub fn satisfies(&self, requested: &Self) -> bool {
         self == requested
             || self.backoff == Backoff::default()

@@ -30,7 +30,6 @@ const RUN_MAX: u32 = 1 << 20;
 const PAGE: ScanLimit = ScanLimit { rows: 1_024, bytes: 1 << 20 };
 
 /// Whether the `gaps` of a shard's state can have held only the batches of partitions.
-#[must_use]
 pub fn can_fill(space: Space, gaps: &[KeyRange]) -> bool {
     let first = key::batch(space, STAGED, Offset(u64::MAX));
     gaps.iter().all(|gap| gap.start >= first && gap.end <= key::payload_owners(space).end)

@@ -18,7 +18,6 @@ pub struct TransactionId(#[cbor(n(0), with = "minicbor::bytes")] pub [u8; 16]);
 
 impl TransactionId {
     /// Returns the id of a transaction that `coordinator` decides.
-    #[must_use]
     pub fn new(coordinator: ShardId, random: [u8; 12]) -> Self {
         let mut bytes = [0; 16];
         bytes[..4].copy_from_slice(&coordinator.0.to_be_bytes());
@@ -27,7 +26,6 @@ impl TransactionId {
     }
 
     /// Returns the shard that stores the transaction's row and decides its outcome.
-    #[must_use]
     pub fn coordinator(self) -> ShardId {
         let [a, b, c, d, ..] = self.0;
         ShardId(u32::from_be_bytes([a, b, c, d]))

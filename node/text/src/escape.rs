@@ -14,13 +14,11 @@ fn needs_escape(c: char) -> bool {
 
 /// Returns `text` as one printable line. Control characters and invalid UTF-8 become escape
 /// sequences such as `\n`, `\x1b` and `\u{202e}`.
-#[must_use]
 pub fn escape(text: impl AsRef<[u8]>) -> String {
     escape_except(text.as_ref(), &[])
 }
 
 /// Returns `text` escaped as by [`escape`], except for line feeds and tabs.
-#[must_use]
 pub fn escape_multiline(text: impl AsRef<[u8]>) -> String {
     escape_except(text.as_ref(), &['\n', '\t'])
 }
@@ -42,7 +40,6 @@ fn escape_except(bytes: &[u8], allowed: &[char]) -> String {
 
 /// Makes serialized JSON safe for a terminal, by writing the characters that [`escape`] would
 /// replace as `\uXXXX`. The parsed values stay the same.
-#[must_use]
 pub fn escape_json(json: &str) -> Cow<'_, str> {
     let is_escaped = |c: char| c >= '\x7f' && needs_escape(c);
     if !json.contains(is_escaped) {

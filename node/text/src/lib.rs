@@ -74,13 +74,11 @@ pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, String> {
 
 /// Converts a file with a byte-order mark to UTF-8 without the mark. Any other file, or one that
 /// cannot be decoded, is returned unchanged.
-#[must_use]
 pub fn to_utf8(bytes: Vec<u8>) -> Vec<u8> {
     decode(&bytes).map(|text| text.into_owned().into_bytes()).unwrap_or(bytes)
 }
 
 /// Returns the name of the encoding indicated by a leading byte-order mark, if any.
-#[must_use]
 pub fn bom_encoding(bytes: &[u8]) -> Option<&'static str> {
     Encoding::for_bom(bytes).map(|(encoding, _)| encoding.name())
 }

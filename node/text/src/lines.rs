@@ -31,7 +31,6 @@ pub struct Line {
 
 impl Line {
     /// Whether the line is empty or contains only ASCII whitespace.
-    #[must_use]
     pub fn is_blank(&self) -> bool {
         self.bytes.iter().all(u8::is_ascii_whitespace)
     }

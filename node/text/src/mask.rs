@@ -6,7 +6,6 @@ const MASK: &str = "***";
 
 /// Masks a value that is meant to be a URL, even if it is invalid or has no scheme. A value without
 /// secrets is returned unchanged.
-#[must_use]
 pub fn mask_url(text: &str) -> String {
     let Some((scheme, rest)) = text.split_once("://") else {
         return mask_url(&format!("any://{text}")).replacen("any://", "", 1);
@@ -34,7 +33,6 @@ pub fn mask_url(text: &str) -> String {
 }
 
 /// Applies [`mask_url`] to each word of a message that has `://`.
-#[must_use]
 pub fn mask_urls(text: &str) -> String {
     let is_separator = |c: char| c.is_whitespace() || "\"`<>".contains(c);
     let mask = |word: &str| {

@@ -110,25 +110,21 @@ impl Batch {
     }
 
     /// The decoded header.
-    #[must_use]
     pub fn header(&self) -> &BatchHeader {
         &self.header
     }
 
     /// The encoded batch.
-    #[must_use]
     pub fn bytes(&self) -> &Bytes {
         &self.bytes
     }
 
     /// Returns the encoded batch without incrementing its reference count.
-    #[must_use]
     pub fn into_bytes(self) -> Bytes {
         self.bytes
     }
 
     /// The encoded records, still compressed.
-    #[must_use]
     pub fn encoded_records(&self) -> Bytes {
         self.bytes.slice(HEADER_BYTES..)
     }
@@ -136,7 +132,6 @@ impl Batch {
     /// Returns the first [`PREFIX_BYTES`] bytes of this batch with the given base offset and leader
     /// epoch. Followed by [`Batch::tail`] they form the whole batch, so a server can send both
     /// without copying the records.
-    #[must_use]
     pub fn prefix_at(&self, base_offset: i64, leader_epoch: i32) -> [u8; PREFIX_BYTES] {
         let header = BatchHeader { base_offset, leader_epoch, ..self.header };
         header.encode().first_chunk().copied().expect("the header is longer than its prefix")
@@ -144,7 +139,6 @@ impl Batch {
 
     /// Returns the batch without its first [`PREFIX_BYTES`] bytes, which hold the base offset,
     /// length and leader epoch.
-    #[must_use]
     pub fn tail(&self) -> Bytes {
         self.bytes.slice(PREFIX_BYTES..)
     }
@@ -230,7 +224,6 @@ impl Batch {
 
     /// Iterates over records borrowed from the result of [`Batch::decompressed`], which avoids
     /// reference counting.
-    #[must_use]
     pub fn record_refs<'a>(&self, decompressed: &'a [u8], limits: &Limits) -> RecordRefs<'a> {
         RecordRefs::new(self.header, decompressed, limits.headers_max)
     }
@@ -247,14 +240,12 @@ pub struct Batches {
 
 impl Batches {
     /// Iterates over all batches in `bytes`. A truncated last batch is an error.
-    #[must_use]
     pub fn new(bytes: Bytes, limits: Limits) -> Self {
         Self { bytes, limits, allow_truncated: false }
     }
 
     /// Iterates over the complete batches in `bytes`. A truncated last batch, which Kafka allows in
     /// fetch responses, is ignored.
-    #[must_use]
     pub fn with_cut_end(bytes: Bytes, limits: Limits) -> Self {
         Self { bytes, limits, allow_truncated: true }
     }

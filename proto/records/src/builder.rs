@@ -44,7 +44,6 @@ pub struct BatchBuilder {
 impl BatchBuilder {
     /// Creates an empty builder. It rejects records that exceed `limits`, so a parser with the same
     /// limits accepts its batches.
-    #[must_use]
     pub fn new(limits: Limits) -> Self {
         Self {
             limits,
@@ -73,7 +72,6 @@ impl BatchBuilder {
     }
 
     /// Returns an upper bound on the encoded size of a record, before compression.
-    #[must_use]
     pub fn record_bytes_max(key: Option<&[u8]>, value: Option<&[u8]>, headers: &[Header]) -> usize {
         let headers = headers.iter().fold(0_usize, |sum, header| {
             sum.saturating_add(HEADER_OVERHEAD_MAX)
@@ -87,7 +85,6 @@ impl BatchBuilder {
     }
 
     /// Returns the encoded size of a record that is first in its batch, before compression.
-    #[must_use]
     pub fn record_bytes(key: Option<&[u8]>, value: Option<&[u8]>, headers: &[Header]) -> usize {
         let headers = headers.iter().map(|header| (&header.name[..], header.value.as_deref()));
         let (body, _) = body_bytes(0, 0, key, value, headers);
@@ -173,19 +170,16 @@ impl BatchBuilder {
     }
 
     /// Returns the number of records added so far.
-    #[must_use]
     pub fn len(&self) -> u32 {
         self.record_count
     }
 
     /// Whether the builder has no records.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.record_count == 0
     }
 
     /// Returns the current batch size in bytes, including the header, before compression.
-    #[must_use]
     pub fn bytes(&self) -> usize {
         self.buffer.len().max(HEADER_BYTES)
     }
@@ -225,7 +219,6 @@ impl BatchBuilder {
 
     /// Builds the control batch that ends a producer's transaction in a partition. `timestamp` is
     /// in ms since the Unix epoch.
-    #[must_use]
     pub fn control(
         marker: ControlMarker,
         timestamp: i64,

@@ -19,7 +19,6 @@ pub struct ControlMarker {
 
 impl ControlMarker {
     /// Encodes the marker as a record key and value.
-    #[must_use]
     pub fn encode(&self) -> ([u8; 4], [u8; 6]) {
         let kind = if self.committed { COMMIT } else { ABORT };
         let [v0, v1] = KEY_VERSION.to_be_bytes();

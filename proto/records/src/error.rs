@@ -85,7 +85,6 @@ pub enum Error {
 impl Error {
     /// Whether the bytes are corrupt (Kafka: `CORRUPT_MESSAGE`), as opposed to intact but not
     /// allowed (`INVALID_RECORD`, `MESSAGE_TOO_LARGE`).
-    #[must_use]
     pub fn is_corruption(&self) -> bool {
         match self {
             Self::Checksum { .. } | Self::Truncated { .. } | Self::Trailing { .. } => true,
@@ -98,7 +97,6 @@ impl Error {
     }
 
     /// Whether a limit was exceeded (Kafka: `MESSAGE_TOO_LARGE`).
-    #[must_use]
     pub fn is_too_large(&self) -> bool {
         match self {
             Self::TooLarge { .. } => true,

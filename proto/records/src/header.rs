@@ -48,7 +48,6 @@ pub struct Producer {
 
 impl Producer {
     /// Returns the sequence number `delta` records after `sequence`, wrapping to 0.
-    #[must_use]
     pub fn sequence_after(sequence: i32, delta: u32) -> i32 {
         let sum = i64::from(sequence).saturating_add(i64::from(delta));
         let wrapped = sum.checked_rem(1 << 31).unwrap_or_default();
@@ -163,25 +162,21 @@ impl BatchHeader {
     }
 
     /// Returns the offset of the last record, saturating at `i64::MAX`.
-    #[must_use]
     pub fn last_offset(&self) -> i64 {
         self.base_offset.saturating_add(i64::from(self.last_offset_delta))
     }
 
     /// Returns the offset after the last record, saturating at `i64::MAX`.
-    #[must_use]
     pub fn next_offset(&self) -> i64 {
         self.last_offset().saturating_add(1)
     }
 
     /// Returns the size of the encoded (possibly compressed) records in bytes.
-    #[must_use]
     pub fn record_bytes(&self) -> u32 {
         self.batch_bytes.saturating_sub(HEADER_BYTES as u32)
     }
 
     /// Returns the sequence number of the last record, if the producer is idempotent.
-    #[must_use]
     pub fn last_sequence(&self) -> Option<i32> {
         self.producer.filter(|producer| producer.base_sequence >= 0).map(|producer| {
             Producer::sequence_after(producer.base_sequence, self.last_offset_delta)
@@ -189,7 +184,6 @@ impl BatchHeader {
     }
 
     /// Encodes the header. Writes `self.crc` without recomputing it.
-    #[must_use]
     pub fn encode(&self) -> [u8; HEADER_BYTES] {
         let mut out = [0; HEADER_BYTES];
         let mut rest = &mut out[..];

@@ -6,7 +6,6 @@ const SEED: u32 = 0x9747_b28c;
 const SHIFT: u32 = 24;
 
 /// Computes the 32-bit MurmurHash2 with the seed and byte order of Kafka's default partitioner.
-#[must_use]
 pub fn murmur2(key: &[u8]) -> i32 {
     let (words, tail) = key.as_chunks::<4>();
     let mut hash = SEED ^ (key.len() as u32);
@@ -25,7 +24,6 @@ pub fn murmur2(key: &[u8]) -> i32 {
 }
 
 /// Returns the partition for `key`, or `None` if `partition_count` is 0.
-#[must_use]
 pub fn partition_for_key(key: &[u8], partition_count: u32) -> Option<u32> {
     ((murmur2(key) & i32::MAX) as u32).checked_rem(partition_count)
 }

@@ -46,13 +46,11 @@ pub struct Headers {
 
 impl Headers {
     /// Returns the number of headers.
-    #[must_use]
     pub fn len(&self) -> usize {
         self.count as usize
     }
 
     /// Whether there are no headers.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
@@ -68,14 +66,12 @@ impl Headers {
     }
 
     /// Returns a view of the headers that needs no reference counting.
-    #[must_use]
     pub fn as_refs(&self) -> HeaderRefs<'_> {
         HeaderRefs { count: self.count, encoded: &self.encoded }
     }
 
     /// Returns the value of the last header called `name`; `None` if there is no such header or its
     /// value is null.
-    #[must_use]
     pub fn last(&self, name: &str) -> Option<Bytes> {
         let all = HeaderRefs { count: self.count, encoded: &self.encoded };
         let found = all.iter().filter(|(header_name, _)| *header_name == name.as_bytes()).last()?;
@@ -107,13 +103,11 @@ pub struct HeaderRefs<'a> {
 
 impl<'a> HeaderRefs<'a> {
     /// Returns the number of headers.
-    #[must_use]
     pub fn len(&self) -> usize {
         self.count as usize
     }
 
     /// Whether there are no headers.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
@@ -297,7 +291,6 @@ impl RecordIter {
     }
 
     /// Returns the uncompressed size of the remaining records in bytes.
-    #[must_use]
     pub fn bytes_left(&self) -> usize {
         self.bytes.len().saturating_sub(self.position)
     }

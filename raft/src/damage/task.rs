@@ -64,7 +64,6 @@ impl DamageMonitor {
 impl RaftNode {
     /// Returns the node's payload store. A failed read returns [`Error::DamagedPayload`], and the
     /// payload is then repaired in the background.
-    #[must_use]
     pub fn payloads(&self) -> Arc<dyn Payloads> {
         Arc::clone(&self.0.staging.payloads)
     }
@@ -103,19 +102,16 @@ impl RaftNode {
     }
 
     /// Returns the batches that are known to be damaged on this node.
-    #[must_use]
     pub fn damaged_batches(&self) -> Vec<DamagedBatch> {
         self.0.damage.records().damaged.values().filter_map(|damage| damage.batch).collect()
     }
 
     /// Returns the lost batches, except those whose read error may still be transient.
-    #[must_use]
     pub fn permanently_lost_batches(&self) -> Vec<DamagedBatch> {
         self.0.damage.records().damaged.values().filter_map(Damage::permanent_loss).collect()
     }
 
     /// Whether this node may have a damaged batch of `shard` that another replica can still repair.
-    #[must_use]
     pub fn awaits_repair(&self, shard: ShardId) -> bool {
         self.0.damage.records().damaged.values().any(|damage| {
             damage.batch.is_none_or(|it| it.shard == shard) && damage.permanent_loss().is_none()

@@ -54,14 +54,12 @@ impl ForeignCallers {
     }
 
     /// Returns all nodes of other clusters that tried to connect since the process started.
-    #[must_use]
     pub fn list(&self) -> Vec<ForeignCaller> {
         self.lock().values().map(|entry| entry.caller.clone()).collect()
     }
 
     /// Returns the nodes of other clusters that tried to connect since the last call of this
     /// method.
-    #[must_use]
     pub fn take_recent(&self) -> Vec<ForeignCaller> {
         let take =
             |it: &mut CallerRecord| std::mem::take(&mut it.recent).then(|| it.caller.clone());

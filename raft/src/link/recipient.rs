@@ -27,7 +27,6 @@ pub(super) const RELAY: &str = "kontiki-relay";
 const MISDIRECTED: &str = "kontiki-misdirected";
 
 /// Whether a call reached the wrong node, which did not execute it.
-#[must_use]
 pub fn is_misdirected(status: &Status) -> bool {
     status.metadata().contains_key(MISDIRECTED)
 }

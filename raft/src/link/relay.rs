@@ -43,7 +43,6 @@ pub struct Relay<S> {
 
 impl RaftNode {
     /// Wraps a service of the peer listener, so that it also relays calls to other nodes.
-    #[must_use]
     pub fn relay<S>(&self, service: S, lookup: RelayLookup) -> Relay<S> {
         Relay { service, links: Arc::clone(&self.0.links), lookup }
     }
@@ -58,7 +57,6 @@ impl RaftNode {
 
     /// Returns when a link to or from `node` was last replaced. That node has probably abandoned
     /// its earlier calls, and could not cancel them.
-    #[must_use]
     pub fn reconnected_at(&self, node: NodeId) -> Option<Instant> {
         let link = self.0.links.get(node)?;
         let lost_at = *link.lost_at();

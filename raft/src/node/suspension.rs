@@ -30,7 +30,6 @@ pub struct Suspension {
 impl RaftNode {
     /// Returns the replicas that [failed](Self::failed) on a read error but are not known to be
     /// corrupt.
-    #[must_use]
     pub fn suspended(&self) -> Vec<Suspension> {
         let suspension = |(shard, replica): (ShardId, ReplicaId)| {
             let since = match self.shard(shard) {

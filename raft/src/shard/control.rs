@@ -91,7 +91,6 @@ impl Shard {
 
     /// Whether a change of the voters is between its two steps. Its quorum then needs a majority of
     /// each set, and only [`change_voters`](Self::change_voters) ends that.
-    #[must_use]
     pub fn is_joint(&self) -> bool {
         let receiver = self.0.raft.metrics();
         receiver.borrow_watched().membership_config.membership().get_joint_config().len() > 1

@@ -28,13 +28,11 @@ pub(super) enum QuorumContact {
 
 impl Shard {
     /// Whether this replica leads, and has a lease or expects one. It proves nothing about reads.
-    #[must_use]
     pub fn accepts_requests(&self) -> bool {
         self.quorum_contact() != QuorumContact::Lost
     }
 
     /// Returns the age of the last request that a quorum has answered in this leader's term.
-    #[must_use]
     pub fn quorum_silence(&self) -> Option<Duration> {
         self.0.raft.metrics().borrow_watched().last_quorum_acked.map(|at| at.elapsed())
     }
@@ -67,7 +65,6 @@ impl Shard {
 
     /// Whether this replica holds a valid leader lease now. Call it after a read: `true` proves
     /// that the data was current, even if the process paused in between.
-    #[must_use]
     pub fn lease_holds(&self) -> bool {
         let (role, progress) = (self.role(), &self.0.progress);
         if !role.ready || progress.has_failed() || progress.is_lease_revoked(role.term) {

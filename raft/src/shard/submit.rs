@@ -488,7 +488,6 @@ impl Shard {
 
     /// Returns this leader's commit time. Everything that spaces commands or reads ahead uses this
     /// estimate, on all nodes.
-    #[must_use]
     pub fn commit_time(&self) -> CommitTime {
         self.0.submitter.lock().window.commit_time(Instant::now())
     }

@@ -264,7 +264,6 @@ pub struct Evidence {
 
 impl Evidence {
     /// Returns the final log of a partition.
-    #[must_use]
     pub fn log(&self, part: &PartitionName) -> Option<&FinalLog> {
         self.logs.get(&part.topic)?.get(&part.partition)
     }

@@ -313,7 +313,6 @@ pub struct DeadLetter {
 
 impl Call {
     /// Returns the kind of operation, such as `produce`.
-    #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
             Self::Produce { .. } => "produce",
@@ -515,7 +514,6 @@ pub struct Op {
 
 impl Op {
     /// Returns when the operation completed and its response, if it succeeded.
-    #[must_use]
     pub fn response(&self) -> Option<(Ms, &OpResponse)> {
         match &self.returned {
             Some((at, Outcome::Ok(response))) => Some((*at, response)),
@@ -524,13 +522,11 @@ impl Op {
     }
 
     /// Returns when the operation completed, with any outcome; `Ms::MAX` if it never did.
-    #[must_use]
     pub fn returned_at(&self) -> Ms {
         self.returned.as_ref().map_or(Ms::MAX, |(at, _)| *at)
     }
 
     /// Whether the operation may have taken effect, or still may.
-    #[must_use]
     pub fn may_take_effect(&self) -> bool {
         !matches!(self.returned, Some((_, Outcome::Rejected(_))))
     }

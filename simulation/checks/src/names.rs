@@ -65,7 +65,6 @@ pub const SUBSCRIBED_TOPIC: &str = "log";
 pub const LEASE_MS: u64 = 3_000;
 
 /// Whether the record at `offset` matches the subscription's filter.
-#[must_use]
 pub fn matches_filter(offset: u64) -> bool {
     offset.is_multiple_of(2)
 }

@@ -101,7 +101,6 @@ pub fn temporary_bindings(number: u64) -> [(BindingSpec, String); 2] {
 }
 
 /// Returns the expected route for an exchange and routing key.
-#[must_use]
 pub fn route(exchange: &str, key: &str) -> Route {
     const ALL: [&str; 3] = ROUTED;
     const FIRST_TWO: [&str; 2] = [ROUTED[0], ROUTED[1]];

@@ -35,7 +35,6 @@ impl AddressTable {
 
 impl Addresses {
     /// Returns the peer address that a node is configured with if it starts now.
-    #[must_use]
     pub fn advertised(&self, node: u32) -> String {
         self.lock().advertised(node)
     }
@@ -56,7 +55,6 @@ impl Addresses {
     }
 
     /// Returns the number of connection attempts that were led to another node by a stale address.
-    #[must_use]
     pub fn redirected_dials(&self) -> u64 {
         self.lock().redirected_dials
     }

@@ -67,7 +67,6 @@ impl Cluster {
     }
 
     /// Returns the host names of the clients that modify data.
-    #[must_use]
     pub fn writer_hosts(&self) -> Vec<String> {
         let readers = ClientHost::Readers.name();
         self.clients.keys().filter(|name| **name != readers).cloned().collect()

@@ -9,7 +9,6 @@ use crate::check::{LogEntry, Replica};
 impl Cluster {
     /// Returns the replicas of all running nodes, optionally with their logs. Skips nodes whose
     /// rows a fault has corrupted or wiped, because their data cannot be compared.
-    #[must_use]
     pub fn replicas(&self, with_logs: bool) -> Vec<Replica> {
         let mut all = Vec::new();
         let is_intact =

@@ -9,7 +9,6 @@ use crate::check::Observation;
 
 impl Cluster {
     /// Whether any running node knows that `node` has permanently left the cluster.
-    #[must_use]
     pub fn has_left(&self, node: u32) -> bool {
         let knows = |other: u32| {
             let broker = self.nodes[&other].broker();
@@ -31,7 +30,6 @@ impl Cluster {
 
     /// Whether every shard has a leader, and all its voters are fully caught up. Ignores replicas
     /// on the node `stopped`.
-    #[must_use]
     pub fn is_replicated_without(&self, stopped: u32) -> bool {
         let brokers = self.running_nodes().filter_map(|node| self.nodes[&node].broker());
         let statuses: Vec<Status> = brokers.flat_map(|broker| broker.shard_statuses()).collect();
@@ -44,7 +42,6 @@ impl Cluster {
     }
 
     /// Whether a running node other than `except` has low disk space.
-    #[must_use]
     pub fn has_low_disk(&self, except: u32) -> bool {
         let others = self.running_nodes().filter(|node| *node != except);
         let mut brokers = others.filter_map(|node| self.nodes[&node].broker());
@@ -52,7 +49,6 @@ impl Cluster {
     }
 
     /// Returns the nodes whose small disks are filled, each with the name of its coverage event.
-    #[must_use]
     pub fn filled_disks(&self) -> Vec<(&'static str, u32)> {
         let limits = &self.params.raft;
         let event = |node: u32| {
@@ -67,7 +63,6 @@ impl Cluster {
     }
 
     /// Returns a shard that is being copied to `node`, and the sending node.
-    #[must_use]
     pub fn copy_to(&self, node: u32) -> Option<(u32, u32)> {
         self.running_nodes().find_map(|sender| {
             let mut shards = self.nodes[&sender].broker()?.raft().shards().into_iter();
@@ -80,7 +75,6 @@ impl Cluster {
     /// Returns the reasons why the cluster is unhealthy: a node that is not ready, a shard without
     /// a leader, or a replica that is missing, failed, incomplete or more than `lag` entries
     /// behind. Empty if the cluster is healthy.
-    #[must_use]
     pub fn health_problems(&self, lag: u64) -> Vec<String> {
         let mut health_problems = Vec::new();
         let mut leaders: Vec<(u32, Status)> = Vec::new();

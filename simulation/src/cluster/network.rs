@@ -105,7 +105,6 @@ impl Network {
     }
 
     /// Returns a node's open connections, each with the address from which it was opened.
-    #[must_use]
     pub fn connections(&self, node: u32) -> Vec<(SocketAddr, Role)> {
         let all = lock(&self.0);
         let open = all.iter().map(|it| lock(it)).filter(|it| it.is_open());

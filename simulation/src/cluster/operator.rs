@@ -96,20 +96,17 @@ impl Operator {
     }
 
     /// Takes the results of the commands that have completed since the last call.
-    #[must_use]
     pub fn take_results(&self) -> Vec<(AdminCommand, Result<(), String>)> {
         std::mem::take(&mut self.lock().results)
     }
 
     /// Whether a command is queued or running.
-    #[must_use]
     pub fn is_busy(&self) -> bool {
         let inner = self.lock();
         inner.busy || !inner.commands.is_empty()
     }
 
     /// Returns the result of the last command; `None` while one is queued or running.
-    #[must_use]
     pub fn last_result(&self) -> Option<Result<(), String>> {
         (!self.is_busy()).then(|| self.lock().last_error.clone().map_or(Ok(()), Err))
     }

@@ -57,7 +57,6 @@ impl Cluster {
 
     /// Describes the payloads that a node has lost since the last call, although no fault has
     /// damaged them. The other replicas would repair them unnoticed.
-    #[must_use]
     pub fn take_payload_loss(&self) -> Option<String> {
         self.nodes.iter().find_map(|(id, node)| {
             let mut lost = node.take_lost_payloads();
@@ -68,7 +67,6 @@ impl Cluster {
     }
 
     /// Describes the payloads of all nodes that are unreadable, or still listed as damaged.
-    #[must_use]
     pub fn payload_problems(&self) -> Vec<String> {
         let mut problems = Vec::new();
         for node in self.running_nodes() {

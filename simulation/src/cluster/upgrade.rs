@@ -70,7 +70,6 @@ impl Upgrade {
     }
 
     /// Returns the level that all nodes and data shards have reached.
-    #[must_use]
     pub fn level(&self) -> FeatureLevel {
         lock(&self.releases).reached
     }
@@ -94,7 +93,6 @@ impl Upgrade {
 
 impl Cluster {
     /// Returns the members that last started with the earlier release.
-    #[must_use]
     pub fn outdated_nodes(&self) -> Vec<u32> {
         self.members().filter(|it| self.upgrade.newest_of(*it) < FeatureLevel::NEWEST).collect()
     }
@@ -156,7 +154,6 @@ impl Cluster {
     }
 
     /// Returns the highest level that a replica of the shard has applied.
-    #[must_use]
     pub fn shard_level(&self, shard: ShardId) -> FeatureLevel {
         let level = |node| {
             let replica = self.nodes[&node].broker()?.raft().shard(shard)?;

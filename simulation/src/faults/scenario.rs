@@ -115,14 +115,12 @@ impl Scenario {
     ];
 
     /// Returns the scenario for a seed. Consecutive seeds cycle through all scenarios.
-    #[must_use]
     pub fn for_seed(seed: u64) -> Self {
         Self::ALL[usize::try_from(seed % Self::ALL.len() as u64)
             .expect("the remainder is a valid index")]
     }
 
     /// Returns the scenario's name in reports.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::DistantNodes => "distant-nodes",

@@ -20,7 +20,6 @@ pub(super) fn fault_profile(seed: u64) -> Profile {
 
 impl Profile {
     /// Whether some seeds of the profile move partitions.
-    #[must_use]
     pub fn moves_partitions(self, is_unmixed: bool) -> bool {
         self == Self::Moves || (self.is_general() && !is_unmixed)
     }

@@ -72,7 +72,6 @@ impl SeedParams {
     }
 
     /// Returns the requirements on a work phase that begins at `from`, if it must keep its leaders.
-    #[must_use]
     pub fn load_record(&self, from: Ms) -> Option<LoadRecord> {
         let successes_min = |kind: &Workload| {
             if *kind != Workload::BulkProducer {

@@ -10,7 +10,6 @@ use crate::workload::Workload;
 
 impl SeedParams {
     /// Returns the parameters of a scenario file. The first clients write to one shard each.
-    #[must_use]
     pub fn of_file(seed: u64, file: ScenarioFile) -> Self {
         use Workload::{IdempotentProducer, QueueSender, QueueWorker, TailingConsumer};
         let others = [IdempotentProducer, TailingConsumer, QueueSender, QueueWorker, QueueWorker];

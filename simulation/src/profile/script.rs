@@ -31,13 +31,11 @@ impl Script {
     }
 
     /// Returns the script that exposes a mutant.
-    #[must_use]
     pub fn exposing(bug: Bug) -> Option<&'static Self> {
         Self::all().find(|script| script.mutants.contains(&bug.name()))
     }
 
     /// Returns the parameters of a run of the script.
-    #[must_use]
     pub fn params(&self, seed: u64) -> SeedParams {
         let mut params = SeedParams::common(seed, Profile::Calm, Some(3), Some(8_000));
         params.clients.clear();

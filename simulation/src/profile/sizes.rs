@@ -92,13 +92,11 @@ impl SeedParams {
     }
 
     /// Whether the segment files are encrypted.
-    #[must_use]
     pub fn is_encrypted(&self) -> bool {
         derive_seed(self.seed, "encryption").is_multiple_of(2)
     }
 
     /// Returns the settings of the segment files.
-    #[must_use]
     pub fn segments(&self) -> files::Options {
         let is_rare = |name| derive_seed(self.seed, name).is_multiple_of(4);
         // One large segment would fill a small disk.
@@ -113,7 +111,6 @@ impl SeedParams {
 
     /// Returns the capacity of a node's payload disk; `u64::MAX` if it is unlimited. Capacities
     /// differ, so that one disk fills first.
-    #[must_use]
     pub fn disk_bytes(&self, node: u32) -> u64 {
         let percent = 60 + derive_seed(self.seed, &format!("disk {node}")) % 80;
         let reserved = self.raft.free_bytes_propose_min;

@@ -21,13 +21,11 @@ pub struct UpgradePlan {
 
 impl UpgradePlan {
     /// Returns the plan of a cluster that is created at `first`, without a rolling restart.
-    #[must_use]
     pub fn from_level(first: FeatureLevel) -> Self {
         Self { first, is_rolling: false }
     }
 
     /// Whether the operator must raise the cluster to the newest level.
-    #[must_use]
     pub fn has_raise(self) -> bool {
         self.first < FeatureLevel::NEWEST
     }

@@ -12,7 +12,6 @@ use crate::report::trace::{Event, TimedEvent};
 const TEXT_CHARS_MAX: usize = 240;
 
 /// Truncates a text to `chars_max` characters on one line.
-#[must_use]
 pub fn truncate(text: &str, chars_max: usize) -> String {
     let mut short: String =
         text.chars().map(|c| if c.is_control() { ' ' } else { c }).take(chars_max).collect();
@@ -23,13 +22,11 @@ pub fn truncate(text: &str, chars_max: usize) -> String {
 }
 
 /// Formats a simulated time in seconds.
-#[must_use]
 pub fn time(ms: u64) -> String {
     format!("{}.{:03} s", ms / 1_000, ms % 1_000)
 }
 
 /// Formats an event with its time, on one line.
-#[must_use]
 pub fn line(timed: &TimedEvent) -> String {
     format!("{:>11}  {}", time(timed.at), event(&timed.event))
 }
@@ -74,7 +71,6 @@ fn format_binding(binding: &BindingSpec) -> String {
 }
 
 /// Formats a client's request.
-#[must_use]
 pub fn call(call: &Call) -> String {
     match call {
         Call::Produce { at, producer, record, .. } => {
@@ -179,7 +175,6 @@ fn group_response(response: &GroupResponse) -> String {
 }
 
 /// Formats the outcome of an operation.
-#[must_use]
 pub fn outcome(outcome: &Outcome) -> String {
     match outcome {
         Outcome::Ok(response) => format!("ok, {}", self::response(response)),

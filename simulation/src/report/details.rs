@@ -16,7 +16,6 @@ pub struct Details {
 
 impl Details {
     /// Copies the events that a report needs from a simulation's trace.
-    #[must_use]
     pub fn of(trace: &Trace) -> Self {
         Self { events: trace.last(), shown: trace.shown() }
     }

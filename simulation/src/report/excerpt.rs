@@ -15,7 +15,6 @@ pub const SHOWN_MAX: usize = 40;
 const OP_EVENTS_MAX: usize = 16;
 
 /// Returns the events to show, in chronological order.
-#[must_use]
 pub fn select_events<'a>(
     details: &'a Details,
     violation: Option<&Violation>,

@@ -40,7 +40,6 @@ pub struct Failure {
 impl RunResult {
     /// Returns the failure signature, if the run failed: the name of the check or the location of
     /// the panic. Runs that hit the same bug most likely have the same signature.
-    #[must_use]
     pub fn failure(&self) -> Option<String> {
         if let Some(violation) = &self.violation {
             return Some(violation.check.clone());

@@ -15,13 +15,11 @@ pub struct FaultNumbers(BTreeSet<usize>);
 
 impl FaultNumbers {
     /// Whether the set is empty.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// Returns the size of the set.
-    #[must_use]
     pub fn len(&self) -> usize {
         self.0.len()
     }
@@ -32,7 +30,6 @@ impl FaultNumbers {
     }
 
     /// Returns the numbers in ascending order.
-    #[must_use]
     pub fn to_vec(&self) -> Vec<usize> {
         self.iter().collect()
     }

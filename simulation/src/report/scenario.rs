@@ -28,7 +28,6 @@ pub struct ScenarioReport {
 
 impl ScenarioReport {
     /// Formats the report. It lists the guarantees only if all of them `have_held`.
-    #[must_use]
     pub fn text(&self, have_held: bool) -> String {
         let mut lines = vec![format!("Timeline, from {} of simulated time:", time(self.begin_ms))];
         lines.extend(self.timeline.iter().map(|(at, text)| format!("{:>11}  {text}", time(*at))));

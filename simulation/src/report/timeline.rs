@@ -46,7 +46,6 @@ impl Canvas {
 }
 
 /// Renders the HTML page of a run. `replay` is the command that reproduces the run.
-#[must_use]
 pub fn page(finished: &RunResult, shown: &[TimedEvent], replay: &str) -> String {
     let last = shown.last().map_or(0, |timed| timed.at);
     let faults = finished.plan.faults.iter().map(|fault| fault.until.min(last.max(fault.at)));

@@ -45,7 +45,6 @@ impl Totals {
     }
 
     /// Formats the simulation speed, given the elapsed wall-clock time.
-    #[must_use]
     pub fn speed(&self, wall: Duration) -> String {
         let (per_minute, ratio) = self.rates(wall);
         format!("{per_minute:.1} seeds per minute, {ratio:.1} simulated s per s")
@@ -61,7 +60,6 @@ impl Totals {
     }
 
     /// Formats all totals as a human-readable summary.
-    #[must_use]
     pub fn summary(&self, wall: Duration) -> String {
         let mut text = String::new();
         self.operations_table(&mut text);

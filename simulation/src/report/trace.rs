@@ -118,7 +118,6 @@ impl Trace {
     }
 
     /// Returns the current simulated time.
-    #[must_use]
     pub fn now(&self) -> Ms {
         self.now.load(Ordering::Relaxed)
     }
@@ -145,21 +144,18 @@ impl Trace {
     }
 
     /// Returns the hash and the number of the events so far.
-    #[must_use]
     pub fn hash(&self) -> (u64, u64) {
         let inner = self.lock();
         (inner.hash.0, inner.count)
     }
 
     /// Returns the most recent events.
-    #[must_use]
     pub fn last(&self) -> Vec<TimedEvent> {
         self.lock().last.iter().cloned().collect()
     }
 
     /// Returns the events for the run's timeline, which omits network messages, applied entries and
     /// log lines.
-    #[must_use]
     pub fn shown(&self) -> Vec<TimedEvent> {
         self.lock().shown.clone()
     }

@@ -39,7 +39,6 @@ pub struct FailureAnalyzer<'a> {
 
 impl<'a> FailureAnalyzer<'a> {
     /// Creates an analyzer without any failures.
-    #[must_use]
     pub fn new(spawner: &'a Spawner, args: ShrinkArgs) -> Self {
         Self { spawner, args, signatures: BTreeSet::new(), failures: Vec::new() }
     }
@@ -151,7 +150,6 @@ impl<'a> FailureAnalyzer<'a> {
 }
 
 /// Returns the description of the invariant that a failed run violated.
-#[must_use]
 pub fn violated_invariant(finished: &RunResult) -> String {
     match &finished.violation {
         Some(violation) => names::invariant(&violation.check).unwrap_or_default().to_owned(),

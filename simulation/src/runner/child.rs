@@ -30,7 +30,6 @@ pub struct ChildArgs {
 
 impl ChildArgs {
     /// Returns the number of parallel runs.
-    #[must_use]
     pub fn jobs(&self) -> usize {
         let cores = || thread::available_parallelism().map_or(1, usize::from);
         self.jobs.map_or_else(cores, usize::from)
@@ -88,7 +87,6 @@ impl Spawner {
     }
 
     /// Runs one seed in a child process and waits for it to exit.
-    #[must_use]
     pub fn run(&self, args: &OneArgs, stop: &CancelFlag) -> ChildOutcome {
         let stopwatch = Stopwatch::start();
         let mut command = Command::new(&self.program);

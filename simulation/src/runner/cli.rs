@@ -78,7 +78,6 @@ pub fn run(cli: Cli) -> anyhow::Result<Verdict> {
 }
 
 /// Parses the command line, runs the subcommand and returns the exit status.
-#[must_use]
 pub fn main() -> ExitCode {
     match run(Cli::parse()) {
         Ok(Verdict::Passed) => ExitCode::SUCCESS,

@@ -10,13 +10,11 @@ pub struct Stopwatch(Instant);
 
 impl Stopwatch {
     /// Starts the stopwatch.
-    #[must_use]
     pub fn start() -> Self {
         Self(Instant::now())
     }
 
     /// Returns the time since the start.
-    #[must_use]
     pub fn elapsed(self) -> Duration {
         self.0.elapsed()
     }
@@ -27,7 +25,6 @@ impl Stopwatch {
 const FRESH_SEED_MAX: u64 = 1_000_000_000_000;
 
 /// Returns a random first seed, derived from the current time and the process ID.
-#[must_use]
 pub fn fresh_seed() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let mut hash = Fnv::default();

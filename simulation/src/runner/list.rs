@@ -5,7 +5,6 @@ use std::fmt::Write as _;
 use super::names::{self, NamedItem};
 
 /// Returns the list of profiles, fault kinds, checks and mutants as text.
-#[must_use]
 pub fn list() -> String {
     let mut text = String::new();
     let with_script = |name| NamedItem { name, description: names::profile_of(name) };

@@ -22,31 +22,26 @@ const fn named(name: &'static str, description: &'static str) -> NamedItem {
 }
 
 /// Returns all profiles.
-#[must_use]
 pub fn profiles() -> Vec<NamedItem> {
     Profile::ALL.into_iter().map(|profile| named(profile.name(), profile.description())).collect()
 }
 
 /// Returns all fault kinds.
-#[must_use]
 pub fn fault_kinds() -> Vec<NamedItem> {
     KINDS.iter().map(|kind| named(kind.name, kind.description)).collect()
 }
 
 /// Returns all checks, each with the invariant that it verifies.
-#[must_use]
 pub fn checks() -> Vec<NamedItem> {
     ALL.iter().map(|check| named(check.name, check.guarantee)).collect()
 }
 
 /// Returns the names of all deliberate bugs that the simulation can enable.
-#[must_use]
 pub fn mutants() -> Vec<&'static str> {
     Bug::all().map(Bug::name).collect()
 }
 
 /// Returns the value of `--profile` that exposes the named deliberate bug.
-#[must_use]
 pub fn profile_of(mutant: &str) -> &'static str {
     let bug = Bug::all().find(|bug| bug.name() == mutant);
     bug.and_then(Script::exposing).map_or(Profile::Nemesis.name(), |script| script.name)
@@ -54,7 +49,6 @@ pub fn profile_of(mutant: &str) -> &'static str {
 
 /// Returns the events that must occur at least once in a large batch of simulation runs. If one is
 /// missing, the runs tested too little.
-#[must_use]
 pub fn required_states(profile: &str, is_unmixed: bool) -> Vec<&'static str> {
     let mut states =
         vec!["replica became leader", "replica opened with state", "snapshot installed"];
@@ -69,13 +63,11 @@ pub fn required_states(profile: &str, is_unmixed: bool) -> Vec<&'static str> {
 }
 
 /// Returns the invariant that a check verifies.
-#[must_use]
 pub fn invariant(check: &str) -> Option<&'static str> {
     checks().into_iter().find(|named| named.name == check).map(|named| named.description)
 }
 
 /// Returns the value parser for `--profile`.
-#[must_use]
 pub fn profile_parser() -> PossibleValuesParser {
     let profiles = profiles().into_iter().map(|p| PossibleValue::new(p.name).help(p.description));
     let scripts = Script::all().map(|script| PossibleValue::new(script.name).hide(true));
@@ -83,7 +75,6 @@ pub fn profile_parser() -> PossibleValuesParser {
 }
 
 /// Returns the value parser for `--mutant`.
-#[must_use]
 pub fn mutant_parser() -> PossibleValuesParser {
     PossibleValuesParser::new(mutants())
 }

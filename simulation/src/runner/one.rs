@@ -36,7 +36,6 @@ pub struct OneArgs {
 
 impl OneArgs {
     /// Returns the equivalent command-line arguments.
-    #[must_use]
     pub fn arguments(&self) -> Vec<String> {
         let mut argv = self.config.arguments();
         for (flag, file) in

@@ -18,7 +18,6 @@ impl CancelFlag {
     }
 
     /// Whether cancellation was requested.
-    #[must_use]
     pub fn is_set(&self) -> bool {
         self.0.load(Ordering::Relaxed)
     }

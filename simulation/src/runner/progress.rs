@@ -32,14 +32,12 @@ pub struct Progress {
 
 impl Progress {
     /// Starts tracking the progress of a batch of simulation runs.
-    #[must_use]
     pub fn new(batch_limit: BatchLimit) -> Self {
         let in_place = terminal::is_terminal();
         Self { batch_limit, stopwatch: Stopwatch::start(), last_shown: Duration::ZERO, in_place }
     }
 
     /// Returns the time since this batch of simulation runs started.
-    #[must_use]
     pub fn elapsed(&self) -> Duration {
         self.stopwatch.elapsed()
     }

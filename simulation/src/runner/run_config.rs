@@ -36,7 +36,6 @@ pub struct RunTemplate {
 
 impl RunTemplate {
     /// Returns the run configuration with these settings and the given seed.
-    #[must_use]
     pub fn with_seed(&self, seed: u64) -> RunConfig {
         RunConfig {
             seed,
@@ -84,14 +83,12 @@ pub struct RunConfig {
 
 impl RunConfig {
     /// Returns the profile's name in reports.
-    #[must_use]
     pub fn name(&self) -> String {
         if self.scenario.is_some() { "scenario".to_owned() } else { self.profile.clone() }
     }
 
     /// Returns the command-line arguments that reproduce this run. Values derived from the seed are
     /// omitted, because passing them explicitly could change the run.
-    #[must_use]
     pub fn arguments(&self) -> Vec<String> {
         let mut argv = Vec::new();
         let mut add = |flag: &str, value: String| argv.extend([flag.to_owned(), value]);
@@ -119,7 +116,6 @@ impl RunConfig {
     }
 
     /// Returns the command that replays this run.
-    #[must_use]
     pub fn replay_command(&self) -> String {
         let quote = |word: String| {
             let is_plain = word.chars().all(|c| c.is_alphanumeric() || "-_.,/".contains(c));

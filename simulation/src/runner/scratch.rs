@@ -25,7 +25,6 @@ impl ScratchDir {
     }
 
     /// Returns the path of a file in the directory.
-    #[must_use]
     pub fn file(&self, name: impl AsRef<Path>) -> PathBuf {
         self.0.join(name)
     }

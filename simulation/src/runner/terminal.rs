@@ -19,7 +19,6 @@ pub fn overwrite_status(text: &str) {
 }
 
 /// Whether stderr is a terminal.
-#[must_use]
 pub fn is_terminal() -> bool {
     std::io::stderr().is_terminal()
 }

@@ -29,7 +29,6 @@ pub struct DirectClient {
 
 impl DirectClient {
     /// Creates a client for the nodes with IDs 1 to `nodes`.
-    #[must_use]
     pub fn new(connector: Connector, nodes: u32) -> Self {
         Self { connector, nodes, channels: Mutex::default() }
     }

@@ -27,7 +27,6 @@ pub struct RestoreState(Arc<Mutex<(RestorePhase, RestoreRecord)>>);
 
 impl RestoreState {
     /// Returns the current phase.
-    #[must_use]
     pub fn phase(&self) -> RestorePhase {
         self.lock().0
     }

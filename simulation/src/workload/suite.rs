@@ -75,7 +75,6 @@ impl Suite {
 
     /// Returns the [name](crate::history::Call::name) of the operation that must keep succeeding
     /// during a scripted fault.
-    #[must_use]
     pub fn steady_call(self) -> Option<&'static str> {
         [
             (Self::Units, "unit-commit"),
@@ -87,7 +86,6 @@ impl Suite {
     }
 
     /// Returns the workloads of the suite's clients.
-    #[must_use]
     pub fn clients(self) -> &'static [Workload] {
         match self {
             Self::Exchanges => &[
@@ -155,7 +153,6 @@ impl Suite {
 
     /// Returns the queues that these clients use. A dead-letter queue is listed after the queue
     /// that feeds it.
-    #[must_use]
     pub fn queues(self) -> Vec<Queue> {
         let queue = |name: &str, settings: &[(&str, &str)], has_senders: bool| {
             let settings = settings.iter().chain([&DEDUPLICATION_WINDOW]);
@@ -201,7 +198,6 @@ impl Suite {
 
 impl Workload {
     /// Whether a restore kills and restarts the client.
-    #[must_use]
     pub fn is_restartable(self) -> bool {
         matches!(self, Self::CodecChanger | Self::PartitionMover)
             || Suite::RESTARTABLE.iter().any(|suite| suite.clients().contains(&self))
@@ -209,14 +205,12 @@ impl Workload {
 
     /// Whether the client starts only once a restore is complete. Its checks cannot tell the writes
     /// that a restore undoes from lost ones, because it does not continue an earlier history.
-    #[must_use]
     pub fn starts_after_restore(self) -> bool {
         !self.is_restartable() && !matches!(self, Self::Restorer | Self::OutlivingProducer)
     }
 
     /// Returns the minimum and maximum pause between two operations of this workload. `base_max_ms`
     /// is the maximum for the basic workloads; the many optional ones mostly pause longer.
-    #[must_use]
     pub fn pace_ms(self, base_max_ms: u64) -> (u64, u64) {
         match self {
             Self::Publisher

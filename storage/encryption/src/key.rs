@@ -62,7 +62,6 @@ pub fn replace_random(fill: fn(&mut [u8]) -> bool) {
 
 /// Returns bytes from the operating system's generator. It keeps no state in the process, which a
 /// snapshot of a virtual machine could repeat.
-#[must_use]
 pub fn random<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
     #[cfg(feature = "testing")]
@@ -90,13 +89,11 @@ pub(crate) fn from_hex<const N: usize>(text: &str) -> Option<[u8; N]> {
 
 impl Key {
     /// Returns a new random key.
-    #[must_use]
     pub fn generate() -> Self {
         Self(random())
     }
 
     /// Returns the key's public name.
-    #[must_use]
     pub fn id(&self) -> KeyId {
         KeyId(*self.derive(Purpose::Id, &[]).first_chunk().expect("a key is longer than its id"))
     }
@@ -137,7 +134,6 @@ impl Key {
     }
 
     /// Returns the HMAC of `data` in hexadecimal.
-    #[must_use]
     pub fn sign(&self, purpose: Purpose, data: &[u8]) -> String {
         hex(hmac::sign(&self.derive_hmac(purpose), data).as_ref())
     }

@@ -126,7 +126,6 @@ impl KeyFile {
     }
 
     /// Returns the lines of a key file for `key`. They are secret.
-    #[must_use]
     pub fn text(key: &Key) -> String {
         format!("{ID_COMMENT}{}\n{}\n", key.id(), hex(&key.0))
     }
@@ -170,19 +169,16 @@ impl KeyFile {
     }
 
     /// Returns the key that encrypts.
-    #[must_use]
     pub fn primary(&self) -> &Key {
         &self.0[0]
     }
 
     /// Returns the key whose id is written like this.
-    #[must_use]
     pub fn find(&self, id: &str) -> Option<&Key> {
         self.0.iter().find(|key| key.id().to_string() == id)
     }
 
     /// Returns the ids of all keys, for a message.
-    #[must_use]
     pub fn ids(&self) -> String {
         Vec::from_iter(self.0.iter().map(|key| key.id().to_string())).join(", ")
     }

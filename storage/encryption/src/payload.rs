@@ -16,7 +16,6 @@ impl PayloadCipher {
     pub const OVERHEAD_BYTES: usize = TAG_BYTES + NONCE_LEN;
 
     /// Derives the cipher of a segment from the directory key.
-    #[must_use]
     pub fn new(key: &Key, segment: u64) -> Self {
         Self(key.derive_gcm(Purpose::Payloads, &segment.to_be_bytes()))
     }

@@ -31,7 +31,6 @@ impl StreamCipher {
     pub const HEADER_BYTES: usize = 4096;
 
     /// Returns the header for a new file.
-    #[must_use]
     pub fn new_header() -> Vec<u8> {
         let mut header = encode_header(&random());
         header.resize(Self::HEADER_BYTES, 0);
@@ -39,14 +38,12 @@ impl StreamCipher {
     }
 
     /// Whether a file begins like an encrypted one.
-    #[must_use]
     pub fn is_encrypted(file: &[u8]) -> bool {
         file.starts_with(&MAGIC)
     }
 
     /// Derives a file's cipher from the directory key. Returns `None` if `file` does not begin with
     /// a whole, valid header.
-    #[must_use]
     pub fn new(key: &Key, file: &[u8]) -> Option<Self> {
         let salt = file.get(MAGIC.len()..Self::HEADER_BYTES)?.first_chunk()?;
         let is_valid = file.starts_with(&encode_header(salt));

@@ -74,7 +74,6 @@ pub fn sync_tree(directory: &Path) -> io::Result<()> {
 
 /// Reads `length` bytes at `offset`, unless that would wait for the disk.
 #[expect(unsafe_code, reason = "with rustix, the buffer would have to be zeroed first")]
-#[must_use]
 pub fn read_cached(file: &File, length: usize, offset: u64) -> CachedRead {
     let mut bytes = Vec::<u8>::with_capacity(length);
     let buffer = libc::iovec { iov_base: bytes.as_mut_ptr().cast(), iov_len: length };

@@ -82,7 +82,6 @@ fn unless_foreign(result: io::Result<()>) -> io::Result<()> {
 }
 
 /// Always a miss, so that all reads run on threads that may block.
-#[must_use]
 pub fn read_cached(_: &File, _: usize, _: u64) -> CachedRead {
     CachedRead::Miss
 }

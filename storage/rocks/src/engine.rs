@@ -215,7 +215,6 @@ impl RocksEngine {
 
     /// Returns the error for the corrupt or unreadable file that made the store reject all writes,
     /// if any.
-    #[must_use]
     pub fn corruption(&self) -> Option<&Error> {
         self.store.corruption.get()
     }

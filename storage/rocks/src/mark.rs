@@ -75,7 +75,6 @@ impl DurabilityMark {
     }
 
     /// Returns the highest RocksDB sequence number recorded as synced.
-    #[must_use]
     pub fn sequence(&self) -> u64 {
         self.sequence
     }

@@ -54,7 +54,6 @@ const SPLITS_MAX: usize = 100_000;
 
 impl RocksEngine {
     /// Whether a salvage of this store was ever [allowed](kontiki_storage::Engine::allow_salvage).
-    #[must_use]
     pub fn was_salvage_allowed(&self) -> bool {
         self.store.db.path().join(ALLOWED_FILE).exists()
     }

@@ -67,7 +67,6 @@ impl ErasedRow {
 impl Compactor {
     /// Begins a pass of erasure. After a restart, a pass with the same `id` skips the segments that
     /// were finished.
-    #[must_use]
     pub fn begin_erasure(&self, id: i64) -> SegmentPass {
         let pending = self.payloads.segments().into();
         // A writer holds a pin until a row refers to the payload that it has appended.

@@ -6,31 +6,26 @@ use super::{CLIENT_QUOTA, ROLE, RULE, Space, USER, state_key};
 use crate::engine::KeyRange;
 
 /// Key of a user.
-#[must_use]
 pub fn user(space: Space, name: &str) -> Bytes {
     named(space, USER, name)
 }
 
 /// Key range of all users.
-#[must_use]
 pub fn users(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, USER, 0))
 }
 
 /// Key of a role.
-#[must_use]
 pub fn role(space: Space, name: &str) -> Bytes {
     named(space, ROLE, name)
 }
 
 /// Key range of all roles.
-#[must_use]
 pub fn roles(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, ROLE, 0))
 }
 
 /// Key of a rule.
-#[must_use]
 pub fn rule(space: Space, rule: u64) -> Bytes {
     let mut key = state_key(space, RULE, 8);
     key.put_u64(rule);
@@ -38,13 +33,11 @@ pub fn rule(space: Space, rule: u64) -> Bytes {
 }
 
 /// Key range of all rules.
-#[must_use]
 pub fn rules(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, RULE, 0))
 }
 
 /// Key of a client quota. `entity` is the encoding of the clients that it applies to.
-#[must_use]
 pub fn client_quota(space: Space, entity: &[u8]) -> Bytes {
     let mut key = state_key(space, CLIENT_QUOTA, entity.len());
     key.put_slice(entity);
@@ -52,7 +45,6 @@ pub fn client_quota(space: Space, entity: &[u8]) -> Bytes {
 }
 
 /// Key range of all client quotas.
-#[must_use]
 pub fn client_quotas(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, CLIENT_QUOTA, 0))
 }

@@ -10,19 +10,16 @@ use crate::engine::KeyRange;
 use crate::id::{NodeId, PartitionId, ShardId, SubscriptionId, TopicId};
 
 /// Key of the catalog row that holds cluster-wide metadata.
-#[must_use]
 pub fn cluster(space: Space) -> Bytes {
     state_key(space, CLUSTER, 0).freeze()
 }
 
 /// Key of the catalog's version and id counters.
-#[must_use]
 pub fn counters(space: Space) -> Bytes {
     state_key(space, COUNTERS, 0).freeze()
 }
 
 /// Key of a node.
-#[must_use]
 pub fn node(space: Space, node: NodeId) -> Bytes {
     let mut key = state_key(space, NODE, 4);
     key.put_u32(node.0);
@@ -30,13 +27,11 @@ pub fn node(space: Space, node: NodeId) -> Bytes {
 }
 
 /// Key range of all nodes.
-#[must_use]
 pub fn nodes(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, NODE, 0))
 }
 
 /// Key of a shard's replica placement.
-#[must_use]
 pub fn placement(space: Space, shard: ShardId) -> Bytes {
     let mut key = state_key(space, PLACEMENT, 4);
     key.put_u32(shard.0);
@@ -44,13 +39,11 @@ pub fn placement(space: Space, shard: ShardId) -> Bytes {
 }
 
 /// Key range of all placements.
-#[must_use]
 pub fn placements(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, PLACEMENT, 0))
 }
 
 /// Key of a topic.
-#[must_use]
 pub fn topic(space: Space, topic: TopicId) -> Bytes {
     let mut key = state_key(space, TOPIC, 8);
     key.put_u64(topic.0);
@@ -58,13 +51,11 @@ pub fn topic(space: Space, topic: TopicId) -> Bytes {
 }
 
 /// Key range of all topics.
-#[must_use]
 pub fn topics(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, TOPIC, 0))
 }
 
 /// Key of an exchange.
-#[must_use]
 pub fn exchange(space: Space, name: &str) -> Bytes {
     let mut key = state_key(space, EXCHANGE, name.len());
     key.put_slice(name.as_bytes());
@@ -72,13 +63,11 @@ pub fn exchange(space: Space, name: &str) -> Bytes {
 }
 
 /// Key range of all exchanges.
-#[must_use]
 pub fn exchanges(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, EXCHANGE, 0))
 }
 
 /// Key of a binding.
-#[must_use]
 pub fn binding(space: Space, binding: u64) -> Bytes {
     let mut key = state_key(space, BINDING, 8);
     key.put_u64(binding);
@@ -86,13 +75,11 @@ pub fn binding(space: Space, binding: u64) -> Bytes {
 }
 
 /// Key range of all bindings.
-#[must_use]
 pub fn bindings(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, BINDING, 0))
 }
 
 /// Key of a durable subscription.
-#[must_use]
 pub fn subscription(space: Space, subscription: SubscriptionId) -> Bytes {
     let mut key = state_key(space, SUBSCRIPTION, 8);
     key.put_u64(subscription.0);
@@ -100,13 +87,11 @@ pub fn subscription(space: Space, subscription: SubscriptionId) -> Bytes {
 }
 
 /// Key range of all durable subscriptions.
-#[must_use]
 pub fn subscriptions(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, SUBSCRIPTION, 0))
 }
 
 /// Key of the configs of a group or broker.
-#[must_use]
 pub fn configs(space: Space, resource: u8, name: &str) -> Bytes {
     let mut key = state_key(space, CONFIGS, 1 + name.len());
     key.put_u8(resource);
@@ -115,13 +100,11 @@ pub fn configs(space: Space, resource: u8, name: &str) -> Bytes {
 }
 
 /// Key range of the configs of all groups and brokers.
-#[must_use]
 pub fn all_configs(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, CONFIGS, 0))
 }
 
 /// Key of a partition's last move.
-#[must_use]
 pub fn partition_move(space: Space, partition: PartitionId) -> Bytes {
     let mut key = state_key(space, MOVE, 8);
     key.put_u64(partition.0);
@@ -129,13 +112,11 @@ pub fn partition_move(space: Space, partition: PartitionId) -> Bytes {
 }
 
 /// Key range of all moves of partitions.
-#[must_use]
 pub fn partition_moves(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, MOVE, 0))
 }
 
 /// Key of a topic name whose creation was refused.
-#[must_use]
 pub fn refused_topic(space: Space, name: &str) -> Bytes {
     let mut key = state_key(space, REFUSED, name.len());
     key.put_slice(name.as_bytes());
@@ -143,13 +124,11 @@ pub fn refused_topic(space: Space, name: &str) -> Bytes {
 }
 
 /// Key range of all topic names whose creation was refused.
-#[must_use]
 pub fn refused_topics(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, REFUSED, 0))
 }
 
 /// Key of a promoted mirror that was deleted.
-#[must_use]
 pub fn deleted_mirror(space: Space, name: &str) -> Bytes {
     let mut key = state_key(space, DELETED_MIRROR, name.len());
     key.put_slice(name.as_bytes());
@@ -157,7 +136,6 @@ pub fn deleted_mirror(space: Space, name: &str) -> Bytes {
 }
 
 /// Key range of all promoted mirrors that were deleted.
-#[must_use]
 pub fn deleted_mirrors(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, DELETED_MIRROR, 0))
 }

@@ -7,7 +7,6 @@ use bytes::Bytes;
 use super::{FLOOR, Space, state_key};
 
 /// Key of the partition id below which no partition can be created anymore.
-#[must_use]
 pub fn row(space: Space) -> Bytes {
     state_key(space, FLOOR, 0).freeze()
 }

@@ -31,7 +31,6 @@ pub struct OffsetKeys<'a> {
 
 impl<'a> OffsetKeys<'a> {
     /// Prepares the keys of the group `name`.
-    #[must_use]
     pub fn new(space: Space, name: &'a str) -> Self {
         let name = name.as_bytes();
         if name.len() <= SHORT_NAME_BYTES_MAX {
@@ -44,13 +43,11 @@ impl<'a> OffsetKeys<'a> {
     }
 
     /// Key of the committed offset in one partition.
-    #[must_use]
     pub fn committed(&self, topic: TopicId, partition: u32) -> Bytes {
         self.key(COMMITTED, topic, partition)
     }
 
     /// Key of the pending offsets in one partition.
-    #[must_use]
     pub fn pending(&self, topic: TopicId, partition: u32) -> Bytes {
         self.key(PENDING, topic, partition)
     }
@@ -72,74 +69,62 @@ impl<'a> OffsetKeys<'a> {
 }
 
 /// Key of a group's summary row.
-#[must_use]
 pub fn group(space: Space, name: &str) -> Bytes {
     named(space, GROUP, name)
 }
 
 /// Key range of all groups.
-#[must_use]
 pub fn groups(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, GROUP, 0))
 }
 
 /// Key of the number of groups in the shard that never expire.
-#[must_use]
 pub fn permanent_count(space: Space) -> Bytes {
     state_key(space, PERMANENT_GROUPS, 0).freeze()
 }
 
 /// Returns the group name in a [`group`] or [`state`] key.
-#[must_use]
 pub fn name_of(key: &[u8]) -> Option<&str> {
     std::str::from_utf8(key.get(SPACE_BYTES + 1..)?).ok()
 }
 
 /// Key of a group's members and their assignments.
-#[must_use]
 pub fn state(space: Space, name: &str) -> Bytes {
     named(space, GROUP_STATE, name)
 }
 
 /// Key of a group's committed offset for one partition.
-#[must_use]
 pub fn committed(space: Space, name: &str, topic: TopicId, partition: u32) -> Bytes {
     OffsetKeys::new(space, name).committed(topic, partition)
 }
 
 /// Key range of all committed offsets of a group.
-#[must_use]
 pub fn all_committed(space: Space, name: &str) -> KeyRange {
     KeyRange::prefix(&OffsetKeys::new(space, name).prefix(COMMITTED, 0))
 }
 
 /// Key of the offsets that unfinished transactions will commit for a group in one partition.
-#[must_use]
 pub fn pending(space: Space, name: &str, topic: TopicId, partition: u32) -> Bytes {
     OffsetKeys::new(space, name).pending(topic, partition)
 }
 
 /// Key range of all pending offsets of a group.
-#[must_use]
 pub fn all_pending(space: Space, name: &str) -> KeyRange {
     KeyRange::prefix(&OffsetKeys::new(space, name).prefix(PENDING, 0))
 }
 
 /// Key range of the pending offsets of all groups.
-#[must_use]
 pub fn pending_of_all_groups(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, PENDING, 0))
 }
 
 /// Returns the group name in a [`committed`] or [`pending`] key; only the start of a long one.
-#[must_use]
 pub fn name_of_offset(key: &[u8]) -> Option<&str> {
     let (length, rest) = key.get(SPACE_BYTES + 1..)?.split_first()?;
     Some(rest.get(..usize::from(*length))?.utf8_chunks().next()?.valid())
 }
 
 /// Returns the topic and partition number in a [`committed`] or [`pending`] key.
-#[must_use]
 pub fn partition_of(key: &[u8]) -> Option<(TopicId, u32)> {
     let (_, end) = key.split_last_chunk::<12>()?;
     let (topic, partition) = end.split_first_chunk::<8>()?;
@@ -163,7 +148,6 @@ pub enum Row {
 }
 
 /// Returns the type of group row that a key belongs to; `None` for other keys.
-#[must_use]
 pub fn row_of(key: &[u8]) -> Option<Row> {
     match *key.get(SPACE_BYTES)? {
         GROUP => Some(Row::Group),

@@ -51,86 +51,72 @@ pub struct IndexKeys {
 
 impl IndexKeys {
     /// Key range of all indexes.
-    #[must_use]
     pub fn all(self) -> KeyRange {
         KeyRange::new(self.build(0, &[]), self.build(u8::MAX, &[]))
     }
 
     /// Key of a stream's row.
-    #[must_use]
     pub fn stream(self, stream: &str) -> Bytes {
         self.build(STREAM, &[stream.as_bytes()])
     }
 
     /// Key of an event in its stream. [`last_number`] returns the revision.
-    #[must_use]
     pub fn event(self, stream: &str, revision: u64) -> Bytes {
         self.build(EVENT, &[&length(stream), stream.as_bytes(), &revision.to_be_bytes()])
     }
 
     /// Key of an event's id.
-    #[must_use]
     pub fn event_id(self, digest: &[u8; 16]) -> Bytes {
         self.build(EVENT_ID, &[digest])
     }
 
     /// Key of one tag of an event. [`last_number`] returns the offset.
-    #[must_use]
     pub fn tag(self, tag: &str, offset: Offset) -> Bytes {
         self.build(TAG, &[&length(tag), tag.as_bytes(), &offset.0.to_be_bytes()])
     }
 
     /// Key that schedules the removal of a stream's hidden events.
-    #[must_use]
     pub fn cleanup(self, time_ms: u64, stream: &str) -> Bytes {
         self.build(CLEANUP, &[&time_ms.to_be_bytes(), stream.as_bytes()])
     }
 
     /// Key that schedules the removal of an event's id.
-    #[must_use]
     pub fn id_expiry(self, time_ms: u64, digest: &[u8; 16]) -> Bytes {
         self.build(ID_EXPIRY, &[&time_ms.to_be_bytes(), digest])
     }
 
     /// Key of a removed event. [`last_number`] returns the offset.
-    #[must_use]
     pub fn removed(self, offset: Offset) -> Bytes {
         self.build(REMOVED, &[&offset.0.to_be_bytes()])
     }
 
     /// Key of the offset of the removed event that also stands for the earlier ones with its stream
     /// and type.
-    #[must_use]
     pub fn merged(self, stream: &str, event_type: &str) -> Bytes {
         self.build(MERGED, &[&length(stream), stream.as_bytes(), event_type.as_bytes()])
     }
 
     /// Key of the number of commands that have written [`removed`](Self::removed) rows.
-    #[must_use]
     pub fn removals(self) -> Bytes {
         self.build(REMOVALS, &[])
     }
 
     /// Key of the newest record with a record key.
-    #[must_use]
     pub fn lookup(self, record_key: &[u8]) -> Bytes {
         self.build(LOOKUP, &[record_key])
     }
 
     /// Key range of all [`lookup`](Self::lookup) rows.
-    #[must_use]
     pub fn lookups(self) -> KeyRange {
         KeyRange::prefix(&self.build(LOOKUP, &[]))
     }
 
     /// Key of a deduplication id that was published to a topic in a period.
-    #[must_use]
     pub fn published(self, period: u64, id: &[u8; 16]) -> Bytes {
         self.build(PUBLISHED, &[&period.to_be_bytes(), id])
     }
 
     /// Key range of the [`published`](Self::published) rows of some periods.
-    #[must_use]
     pub fn published_in(self, periods: Range<u64>) -> KeyRange {
         let first = |period| self.published(period, &[0; 16]);
         KeyRange { start: first(periods.start), end: first(periods.end) }
@@ -172,7 +158,6 @@ pub enum EventRowKind {
 }
 
 /// Returns the type of a row; `None` unless it belongs to the index of an event store.
-#[must_use]
 pub fn event_row_kind(key: &[u8]) -> Option<EventRowKind> {
     match (*key.get(SPACE_BYTES)?, *key.get(PREFIX_BYTES - 1)?) {
         (INDEX, STREAM) => Some(EventRowKind::Stream),
@@ -189,27 +174,23 @@ pub fn event_row_kind(key: &[u8]) -> Option<EventRowKind> {
 }
 
 /// Returns the time and the stream in the key of a cleanup row.
-#[must_use]
 pub fn cleanup_of(key: &[u8]) -> Option<(u64, String)> {
     let (time, stream) = fields(key).split_first_chunk()?;
     Some((u64::from_be_bytes(*time), String::from_utf8(stream.to_vec()).ok()?))
 }
 
 /// Returns the time and the digest in the key of an id expiry row.
-#[must_use]
 pub fn id_expiry_of(key: &[u8]) -> Option<(u64, [u8; 16])> {
     let (time, digest) = fields(key).split_first_chunk()?;
     Some((u64::from_be_bytes(*time), digest.try_into().ok()?))
 }
 
 /// Returns the fields of an index key, without the shard, partition and index.
-#[must_use]
 pub fn fields(key: &[u8]) -> &[u8] {
     key.get(PREFIX_BYTES..).unwrap_or_default()
 }
 
 /// Returns the number at the end of the key of an event, a tag or a removed event.
-#[must_use]
 pub fn last_number(key: &[u8]) -> Option<u64> {
     fields(key).last_chunk().copied().map(u64::from_be_bytes)
 }

@@ -12,26 +12,22 @@ use crate::id::{SegmentId, ShardId};
 const LOCAL_SPACE: Space = Space { shard: ShardId::NODE, generation: 0 };
 
 /// Key of the row that stores this node's identity.
-#[must_use]
 pub fn identity() -> Bytes {
     state_key(LOCAL_SPACE, IDENTITY, 0).freeze()
 }
 
 /// Key of the row that stores a duration in milliseconds (`u64`): how long this node refuses to
 /// vote after it responds to a leader.
-#[must_use]
 pub fn promise() -> Bytes {
     state_key(LOCAL_SPACE, PROMISE, 0).freeze()
 }
 
 /// Key of the row that stores the progress of the background scrub.
-#[must_use]
 pub fn scrub() -> Bytes {
     state_key(LOCAL_SPACE, SCRUB, 0).freeze()
 }
 
 /// Key of the row that stores the schedule of erasure for one type of files.
-#[must_use]
 pub fn erasure(target: u8) -> Bytes {
     let mut key = state_key(LOCAL_SPACE, ERASURE, 1);
     key.put_u8(target);
@@ -39,7 +35,6 @@ pub fn erasure(target: u8) -> Bytes {
 }
 
 /// Key of the row that describes the last erasure of a segment's unused payloads.
-#[must_use]
 pub fn segment_erased(segment: SegmentId) -> Bytes {
     let mut key = state_key(LOCAL_SPACE, ERASED, 8);
     key.put_u64(segment.0);
@@ -47,7 +42,6 @@ pub fn segment_erased(segment: SegmentId) -> Bytes {
 }
 
 /// Key of the row that stores the id of this node's replica of a shard.
-#[must_use]
 pub fn replica(shard: ShardId) -> Bytes {
     let mut key = state_key(LOCAL_SPACE, REPLICA, 4);
     key.put_u32(shard.0);
@@ -55,20 +49,17 @@ pub fn replica(shard: ShardId) -> Bytes {
 }
 
 /// Key range of all local replicas.
-#[must_use]
 pub fn replicas() -> KeyRange {
     KeyRange::prefix(&state_key(LOCAL_SPACE, REPLICA, 0))
 }
 
 /// Returns the shard in a [`replica`] key.
-#[must_use]
 pub fn replica_shard(key: &[u8]) -> Option<ShardId> {
     let shard = key.get(9..13)?.try_into().ok()?;
     Some(ShardId(u32::from_be_bytes(shard)))
 }
 
 /// Key of the row that records which row uses the payload at `offset` in `segment`.
-#[must_use]
 pub fn payload_ref(segment: SegmentId, offset: u32) -> Bytes {
     let mut key = state_key(LOCAL_SPACE, PAYLOAD_REF, 12);
     key.put_u64(segment.0);
@@ -77,7 +68,6 @@ pub fn payload_ref(segment: SegmentId, offset: u32) -> Bytes {
 }
 
 /// Key range of the rows that record, for each payload in a segment file, which row uses it.
-#[must_use]
 pub fn payload_refs(segment: SegmentId) -> KeyRange {
     let mut key = state_key(LOCAL_SPACE, PAYLOAD_REF, 8);
     key.put_u64(segment.0);
@@ -85,7 +75,6 @@ pub fn payload_refs(segment: SegmentId) -> KeyRange {
 }
 
 /// Returns the segment and offset in a [`payload_ref`] key.
-#[must_use]
 pub fn payload_ref_of(key: &[u8]) -> Option<(SegmentId, u32)> {
     let segment = u64::from_be_bytes(key.get(9..17)?.try_into().ok()?);
     let offset = u32::from_be_bytes(key.get(17..21)?.try_into().ok()?);
@@ -94,7 +83,6 @@ pub fn payload_ref_of(key: &[u8]) -> Option<(SegmentId, u32)> {
 
 /// Key of a counter: how many bytes of `segment` are in use by `space`, which is one copy of a
 /// shard's state.
-#[must_use]
 pub fn segment_live(segment: SegmentId, space: Space) -> Bytes {
     let mut key = state_key(LOCAL_SPACE, LIVE, 16);
     key.put_u64(segment.0);
@@ -104,7 +92,6 @@ pub fn segment_live(segment: SegmentId, space: Space) -> Bytes {
 }
 
 /// Key range of the [`segment_live`] counters of one segment.
-#[must_use]
 pub fn segment_live_totals(segment: SegmentId) -> KeyRange {
     let mut key = state_key(LOCAL_SPACE, LIVE, 8);
     key.put_u64(segment.0);
@@ -112,13 +99,11 @@ pub fn segment_live_totals(segment: SegmentId) -> KeyRange {
 }
 
 /// Key range of all [`segment_live`] counters, which track the bytes in use in each segment file.
-#[must_use]
 pub fn segments_live() -> KeyRange {
     KeyRange::prefix(&state_key(LOCAL_SPACE, LIVE, 0))
 }
 
 /// Parses a [`segment_live`] key into its segment and the copy of a shard's state that it counts.
-#[must_use]
 pub fn segment_live_of(key: &[u8]) -> Option<(SegmentId, Space)> {
     let segment = u64::from_be_bytes(key.get(9..17)?.try_into().ok()?);
     Some((SegmentId(segment), space_of(key.get(17..25)?)?))

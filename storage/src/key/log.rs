@@ -22,26 +22,22 @@ fn log_key(shard: ShardId, kind: u8) -> BytesMut {
 }
 
 /// Key of a shard's Raft vote.
-#[must_use]
 pub fn raft_vote(shard: ShardId) -> Bytes {
     log_key(shard, VOTE).freeze()
 }
 
 /// Key of a shard's last purged log id.
-#[must_use]
 pub fn raft_purged(shard: ShardId) -> Bytes {
     log_key(shard, PURGED).freeze()
 }
 
 /// Key of the row which records that this node's replica of a shard has lost log entries that it
 /// had acknowledged. The value is the replica id, a `u64`.
-#[must_use]
 pub fn raft_reverted(shard: ShardId) -> Bytes {
     log_key(shard, REVERTED).freeze()
 }
 
 /// Key of an entry in a shard's log.
-#[must_use]
 pub fn raft_entry(shard: ShardId, index: u64) -> Bytes {
     let mut key = log_key(shard, ENTRY);
     key.put_u64(index);
@@ -49,13 +45,11 @@ pub fn raft_entry(shard: ShardId, index: u64) -> Bytes {
 }
 
 /// Key range of the entries `from..to`. Pass `u64::MAX` for the end of the log.
-#[must_use]
 pub fn raft_entries(shard: ShardId, from: u64, to: u64) -> KeyRange {
     KeyRange { start: raft_entry(shard, from), end: raft_entry(shard, to) }
 }
 
 /// Key range of all Raft rows of a shard.
-#[must_use]
 pub fn raft_rows(shard: ShardId) -> KeyRange {
     KeyRange::prefix(&shard.0.to_be_bytes())
 }
@@ -69,7 +63,6 @@ fn journal_position(position: u64) -> BytesMut {
 }
 
 /// Key of a [journaled](crate::journaled) payload. Later commits have higher positions.
-#[must_use]
 pub fn journaled_payload(position: u64, at: PayloadLocation, shard: ShardId) -> Bytes {
     let mut key = journal_position(position);
     key.put_u64(at.segment.0);
@@ -80,13 +73,11 @@ pub fn journaled_payload(position: u64, at: PayloadLocation, shard: ShardId) -> 
 }
 
 /// Key range of the journaled payloads at these positions.
-#[must_use]
 pub fn journaled_payloads(positions: Range<u64>) -> KeyRange {
     KeyRange::new(journal_position(positions.start), journal_position(positions.end))
 }
 
 /// Parses the [`journaled_payload`] key of a payload with `length` bytes.
-#[must_use]
 pub fn journaled_payload_of(key: &[u8], length: u32) -> Option<(PayloadLocation, ShardId)> {
     let mut key = key.get(13..33)?;
     let (segment, offset, crc) = (SegmentId(key.get_u64()), key.get_u32(), key.get_u32());

@@ -28,7 +28,6 @@ pub fn partition_ranges(space: Space, partition: PartitionId) -> impl Iterator<I
 }
 
 /// Whether `key` is in one of the [`partition_ranges`].
-#[must_use]
 pub fn is_row_of(key: &[u8], partition: PartitionId) -> bool {
     super::partition_of(key) == Some(partition) && kinds().any(|kind| kind == key[SPACE_BYTES])
 }

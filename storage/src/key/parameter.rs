@@ -7,7 +7,6 @@ use crate::engine::KeyRange;
 
 /// Key of a virtual host, or of one of its permissions, policies or limits. A zero byte separates
 /// `host` from `name`.
-#[must_use]
 pub fn one(space: Space, component: u8, host: &str, name: &str) -> Bytes {
     let mut key = state_key(space, PARAMETER, 2 + host.len() + name.len());
     key.put_u8(component);
@@ -18,7 +17,6 @@ pub fn one(space: Space, component: u8, host: &str, name: &str) -> Bytes {
 }
 
 /// Key range of all virtual hosts and their permissions, policies and limits.
-#[must_use]
 pub fn all(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, PARAMETER, 0))
 }

@@ -83,57 +83,48 @@ fn u64_at(key: &[u8], at: usize) -> Option<u64> {
 }
 
 /// Key of a queue's main row, which holds its message counts and how far delivery has progressed.
-#[must_use]
 pub fn queue(space: Space, queue: PartitionId) -> Bytes {
     queue_prefix(space, QUEUE, queue, 0).freeze()
 }
 
 /// Key range of the main rows (one per queue) of all queues in a shard.
-#[must_use]
 pub fn queues(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, QUEUE, 0))
 }
 
 /// Key of a message that is leased or awaiting redelivery, or of the page that begins with it.
-#[must_use]
 pub fn delivery(space: Space, queue: PartitionId, offset: Offset) -> Bytes {
     with_u64(space, HELD, queue, offset.0)
 }
 
 /// Key range of the messages that are leased or awaiting redelivery, for all queues of a shard.
-#[must_use]
 pub fn all_deliveries(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, HELD, 0))
 }
 
 /// Key of the row with the state of an unleased message, such as its delay. A message in the
 /// default state has no such row.
-#[must_use]
 pub fn message(space: Space, queue: PartitionId, offset: Offset) -> Bytes {
     with_u64(space, MARK, queue, offset.0)
 }
 
 /// Key range of the state rows of a queue's unleased messages with offsets in `from..to`.
-#[must_use]
 pub fn messages(space: Space, queue: PartitionId, from: Offset, to: Offset) -> KeyRange {
     KeyRange { start: message(space, queue, from), end: message(space, queue, to) }
 }
 
 /// Returns the offset at the end of a per-message key.
-#[must_use]
 pub fn offset_of(key: &[u8]) -> Option<Offset> {
     u64_at(key, key.len().checked_sub(8)?).map(Offset)
 }
 
 /// Key of a message that is scheduled for `time_ms`. Negative times are stored as 0.
-#[must_use]
 pub fn due(space: Space, queue: PartitionId, time_ms: i64, offset: Offset) -> Bytes {
     with_time(space, DUE, queue, time_ms, offset)
 }
 
 /// Key range of a queue's messages that are scheduled for delivery between `from` (a time and an
 /// offset) and `through_ms`, inclusive.
-#[must_use]
 pub fn due_range(
     space: Space,
     queue: PartitionId,
@@ -145,14 +136,12 @@ pub fn due_range(
 }
 
 /// Key of a message that expires at `time_ms`.
-#[must_use]
 pub fn expiry(space: Space, queue: PartitionId, time_ms: i64, offset: Offset) -> Bytes {
     with_time(space, EXPIRY, queue, time_ms, offset)
 }
 
 /// Key range of a queue's messages that expire between `from` (a time and an offset) and
 /// `through_ms`, inclusive.
-#[must_use]
 pub fn expiries(
     space: Space,
     queue: PartitionId,
@@ -164,7 +153,6 @@ pub fn expiries(
 }
 
 /// Returns the time and offset in a [`due`], [`expiry`] or [`track_removal`] key.
-#[must_use]
 pub fn time_of(key: &[u8]) -> Option<(i64, Offset)> {
     let time = i64::try_from(u64_at(key, PREFIX_BYTES)?).ok()?;
     Some((time, Offset(u64_at(key, PREFIX_BYTES + 8)?)))
@@ -172,7 +160,6 @@ pub fn time_of(key: &[u8]) -> Option<(i64, Offset)> {
 
 /// Key of a message that is ready for delivery, but not simply in offset order. `class` encodes its
 /// priority; 0 is delivered first.
-#[must_use]
 pub fn available(space: Space, queue: PartitionId, class: u8, offset: Offset) -> Bytes {
     let mut key = queue_prefix(space, READY, queue, 9);
     key.put_u8(class);
@@ -181,14 +168,12 @@ pub fn available(space: Space, queue: PartitionId, class: u8, offset: Offset) ->
 }
 
 /// Key range of a queue's [`available`] messages that have one priority, starting at offset `from`.
-#[must_use]
 pub fn available_class(space: Space, queue: PartitionId, class: u8, from: Offset) -> KeyRange {
     let end = available(space, queue, class, Offset(u64::MAX));
     KeyRange { start: available(space, queue, class, from), end }
 }
 
 /// Key of the row that lists a waiting message under its message group in a FIFO queue.
-#[must_use]
 pub fn group(space: Space, queue: PartitionId, group: u64, offset: Offset) -> Bytes {
     let mut key = queue_prefix(space, GROUP, queue, 16);
     key.put_u64(group);
@@ -197,7 +182,6 @@ pub fn group(space: Space, queue: PartitionId, group: u64, offset: Offset) -> By
 }
 
 /// Key range of a FIFO group's pending messages within `offsets`.
-#[must_use]
 pub fn in_group(space: Space, queue: PartitionId, id: u64, offsets: Range<Offset>) -> KeyRange {
     let Range { start, end } = offsets;
     KeyRange { start: group(space, queue, id, start), end: group(space, queue, id, end) }
@@ -205,32 +189,27 @@ pub fn in_group(space: Space, queue: PartitionId, id: u64, offsets: Range<Offset
 
 /// Key of the row that marks a FIFO message group as ready for delivery. `offset` is that of the
 /// group's next message, and the row's value identifies the group.
-#[must_use]
 pub fn resume_point(space: Space, queue: PartitionId, offset: Offset) -> Bytes {
     with_u64(space, FREE_GROUP, queue, offset.0)
 }
 
 /// Key range of the rows that mark FIFO message groups as ready for delivery, for all queues of a
 /// shard.
-#[must_use]
 pub fn all_resume_points(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, FREE_GROUP, 0))
 }
 
 /// Key of the row that counts how many messages of a record batch are settled, while some are not.
-#[must_use]
 pub fn settled(space: Space, queue: PartitionId, base_offset: Offset) -> Bytes {
     with_u64(space, SETTLED, queue, base_offset.0)
 }
 
 /// Key range of the [`settled`] rows of a queue's batches with base offsets in `from..to`.
-#[must_use]
 pub fn settled_range(space: Space, queue: PartitionId, from: Offset, to: Offset) -> KeyRange {
     KeyRange { start: settled(space, queue, from), end: settled(space, queue, to) }
 }
 
 /// Key of a stored deduplication id.
-#[must_use]
 pub fn deduplication(space: Space, queue: PartitionId, id: [u8; 16]) -> Bytes {
     let mut key = queue_prefix(space, SEEN, queue, 16);
     key.put_slice(&id);
@@ -238,7 +217,6 @@ pub fn deduplication(space: Space, queue: PartitionId, id: [u8; 16]) -> Bytes {
 }
 
 /// Key of a deduplication id in the index by expiry time.
-#[must_use]
 pub fn deduplication_expiry(space: Space, queue: PartitionId, time_ms: i64, id: [u8; 16]) -> Bytes {
     let mut key = queue_prefix(space, SEEN_UNTIL, queue, 24);
     key.put_u64(u64::try_from(time_ms).unwrap_or(0));
@@ -247,7 +225,6 @@ pub fn deduplication_expiry(space: Space, queue: PartitionId, time_ms: i64, id: 
 }
 
 /// Key range of the deduplication ids that expire in `from_ms..=through_ms`.
-#[must_use]
 pub fn deduplication_expiries(
     space: Space,
     queue: PartitionId,
@@ -261,48 +238,41 @@ pub fn deduplication_expiries(
 }
 
 /// Returns the time and id in a [`deduplication_expiry`] key.
-#[must_use]
 pub fn deduplication_expiry_of(key: &[u8]) -> Option<(i64, [u8; 16])> {
     let time = i64::try_from(u64_at(key, PREFIX_BYTES)?).ok()?;
     Some((time, key.get(PREFIX_BYTES + 8..PREFIX_BYTES + 24)?.try_into().ok()?))
 }
 
 /// Key of a message that is waiting to be moved to another queue, for example as a dead letter.
-#[must_use]
 pub fn outbox(space: Space, queue: PartitionId, sequence: u64) -> Bytes {
     with_u64(space, OUTBOX, queue, sequence)
 }
 
 /// Key range of the messages that wait to be moved from `queue` to other queues, with sequence
 /// numbers in `from..to`.
-#[must_use]
 pub fn outbox_range(space: Space, queue: PartitionId, from: u64, to: u64) -> KeyRange {
     KeyRange { start: outbox(space, queue, from), end: outbox(space, queue, to) }
 }
 
 /// Key of the row that records which messages were already moved from the queue `source` into
 /// `queue`.
-#[must_use]
 pub fn origin(space: Space, queue: PartitionId, source: PartitionId) -> Bytes {
     with_u64(space, ORIGIN, queue, source.0)
 }
 
 /// Like [`origin`], but for messages that `source` had put on hold after a target rejected them.
 /// Those are numbered separately.
-#[must_use]
 pub fn renumbered(space: Space, queue: PartitionId, source: PartitionId) -> Bytes {
     with_u64(space, RENUMBERED, queue, source.0)
 }
 
 /// Key range of a shard's rows that record which messages were already moved between queues: the
 /// [`renumbered`] rows if that flag is set, otherwise the [`origin`] rows.
-#[must_use]
 pub fn all_origins(space: Space, renumbered: bool) -> KeyRange {
     KeyRange::prefix(&state_key(space, if renumbered { RENUMBERED } else { ORIGIN }, 0))
 }
 
 /// Key of a parked message: one that is set aside until its target queue accepts it.
-#[must_use]
 pub fn parked(space: Space, queue: PartitionId, target: PartitionId, number: u64) -> Bytes {
     let mut key = queue_prefix(space, PARKED, queue, 16);
     key.put_u64(target.0);
@@ -312,7 +282,6 @@ pub fn parked(space: Space, queue: PartitionId, target: PartitionId, number: u64
 
 /// Key range of the messages that wait to be moved because the queue `target` rejected them, with
 /// sequence numbers in `numbers`.
-#[must_use]
 pub fn parked_for(
     space: Space,
     queue: PartitionId,
@@ -324,63 +293,53 @@ pub fn parked_for(
 }
 
 /// Key range of all messages of a queue that are set aside until their target queue accepts them.
-#[must_use]
 pub fn all_parked(space: Space, queue: PartitionId) -> KeyRange {
     KeyRange::prefix(&queue_prefix(space, PARKED, queue, 0))
 }
 
 /// Key range of the messages that wait to be moved because their target queue rejected them, for
 /// target ids above `target`.
-#[must_use]
 pub fn parked_after(space: Space, queue: PartitionId, target: PartitionId) -> KeyRange {
     let all = all_parked(space, queue);
     KeyRange { start: parked(space, queue, PartitionId(target.0.saturating_add(1)), 0), ..all }
 }
 
 /// Extracts the target queue's id from a key built by [`parked`].
-#[must_use]
 pub fn target_of(key: &[u8]) -> Option<PartitionId> {
     u64_at(key, PREFIX_BYTES).map(PartitionId)
 }
 
 /// Key of a message's history of failed deliveries.
-#[must_use]
 pub fn history(space: Space, queue: PartitionId, offset: Offset) -> Bytes {
     with_u64(space, HISTORY, queue, offset.0)
 }
 
 /// Key of a redrive, a task that moves messages to other queues.
-#[must_use]
 pub fn redrive(space: Space, queue: PartitionId, number: u64) -> Bytes {
     with_u64(space, REDRIVE, queue, number)
 }
 
 /// Key range of all redrives of a queue.
-#[must_use]
 pub fn redrives(space: Space, queue: PartitionId) -> KeyRange {
     KeyRange::prefix(&queue_prefix(space, REDRIVE, queue, 0))
 }
 
 /// Key range of the redrives (tasks that move messages to other queues) of all queues in a shard.
-#[must_use]
 pub fn all_redrives(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, REDRIVE, 0))
 }
 
 /// Key of an attached consumer.
-#[must_use]
 pub fn consumer(space: Space, queue: PartitionId, key: u64) -> Bytes {
     with_u64(space, CONSUMER, queue, key)
 }
 
 /// Key range of the consumers of all queues in a shard.
-#[must_use]
 pub fn all_consumers(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, CONSUMER, 0))
 }
 
 /// Key of a row with steps of tracked messages. `bucket` is the first of a fixed number of offsets.
-#[must_use]
 pub fn track_page(space: Space, queue: PartitionId, bucket: Offset, page: u64) -> Bytes {
     let mut key = queue_prefix(space, TRACK, queue, 16);
     key.put_u64(bucket.0);
@@ -389,19 +348,16 @@ pub fn track_page(space: Space, queue: PartitionId, bucket: Offset, page: u64) -
 }
 
 /// Key range of the [`track_page`] rows of one bucket.
-#[must_use]
 pub fn track_pages(space: Space, queue: PartitionId, bucket: Offset) -> KeyRange {
     KeyRange::prefix(&with_u64(space, TRACK, queue, bucket.0))
 }
 
 /// Whether this is the key of a [`track_page`].
-#[must_use]
 pub fn is_track_page(key: &[u8]) -> bool {
     key.get(super::SPACE_BYTES) == Some(&TRACK)
 }
 
 /// Key of the row that lists a tracked message under the digest of one of its other ids.
-#[must_use]
 pub fn alias(space: Space, queue: PartitionId, alias: [u8; 16], offset: Offset) -> Bytes {
     let mut key = queue_prefix(space, ALIAS, queue, 24);
     key.put_slice(&alias);
@@ -410,20 +366,17 @@ pub fn alias(space: Space, queue: PartitionId, alias: [u8; 16], offset: Offset) 
 }
 
 /// Key range of the messages that have one [`alias`].
-#[must_use]
 pub fn alias_offsets(space: Space, queue: PartitionId, id: [u8; 16]) -> KeyRange {
     let end = alias(space, queue, id, Offset(u64::MAX));
     KeyRange { start: alias(space, queue, id, Offset(0)), end }
 }
 
 /// Key of the row that records that tracked messages of a bucket left the queue by `time_ms`.
-#[must_use]
 pub fn track_removal(space: Space, queue: PartitionId, time_ms: i64, bucket: Offset) -> Bytes {
     with_time(space, REMOVAL, queue, time_ms, bucket)
 }
 
 /// Key range of a queue's [`track_removal`] rows, starting at a time and a bucket.
-#[must_use]
 pub fn track_removals(space: Space, queue: PartitionId, from: (i64, Offset)) -> KeyRange {
     let all = KeyRange::prefix(&queue_prefix(space, REMOVAL, queue, 0));
     KeyRange { start: track_removal(space, queue, from.0, from.1), ..all }

@@ -25,7 +25,6 @@ fn build(space: Space, kind: u8, sub_kind: u8, parts: &[&[u8]]) -> Bytes {
 }
 
 /// Key of the row from which schema ids are assigned.
-#[must_use]
 pub fn ids(space: Space) -> Bytes {
     build(space, SCHEMA, 0, &[])
 }
@@ -38,37 +37,31 @@ fn build_with_id(space: Space, sub_kind: u8, id: u32, context: Option<&str>) -> 
 }
 
 /// Key of a schema's definition.
-#[must_use]
 pub fn definition(space: Space, id: u32, context: Option<&str>) -> Bytes {
     build_with_id(space, 1, id, context)
 }
 
 /// Key of the row that reserves the id of a permanently deleted schema.
-#[must_use]
 pub fn retired(space: Space, id: u32, context: Option<&str>) -> Bytes {
     build_with_id(space, 2, id, context)
 }
 
 /// Key of a subject's settings. The empty name stands for the registry.
-#[must_use]
 pub fn subject(space: Space, name: &str) -> Bytes {
     build(space, SUBJECT, 0, &[name.as_bytes()])
 }
 
 /// Key of one version of a subject.
-#[must_use]
 pub fn version(space: Space, subject: &str, version: u32) -> Bytes {
     build(space, SUBJECT, 1, &[subject.as_bytes(), &version.to_be_bytes()])
 }
 
 /// Key of a subject's converter between two labels.
-#[must_use]
 pub fn converter(space: Space, subject: &str, from: &str, to: &str) -> Bytes {
     build(space, SUBJECT, 2, &[subject.as_bytes(), from.as_bytes(), to.as_bytes()])
 }
 
 /// Key range of all rows of the registry.
-#[must_use]
 pub fn all(space: Space) -> KeyRange {
     let end = KeyRange::prefix(&state_key(space, SUBJECT, 0)).end;
     KeyRange { end, ..KeyRange::prefix(&state_key(space, SCHEMA, 0)) }

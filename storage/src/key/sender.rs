@@ -7,7 +7,6 @@ use super::{SENDER, Space, state_key};
 use crate::engine::KeyRange;
 
 /// Key of the last command of a sender.
-#[must_use]
 pub fn row(space: Space, sender: u64) -> Bytes {
     let mut key = state_key(space, SENDER, 8);
     key.put_u64(sender);
@@ -15,7 +14,6 @@ pub fn row(space: Space, sender: u64) -> Bytes {
 }
 
 /// Key range of the rows of all senders.
-#[must_use]
 pub fn all(space: Space) -> KeyRange {
     KeyRange::prefix(&state_key(space, SENDER, 0))
 }

@@ -28,67 +28,56 @@ const EXPIRY: u8 = 58;
 const ORDER: u8 = 59;
 
 /// Key of a shard's transaction counters.
-#[must_use]
 pub fn totals(space: Space) -> Bytes {
     build(space, TOTALS, &[])
 }
 
 /// Key of a transaction on its coordinator.
-#[must_use]
 pub fn transaction(space: Space, id: [u8; 16]) -> Bytes {
     build(space, TRANSACTION, &id)
 }
 
 /// Key of one bucket of the index of unfinished transactions.
-#[must_use]
 pub fn unfinished(space: Space, bucket: u8) -> Bytes {
     build(space, UNFINISHED, &[bucket])
 }
 
 /// Key range of the [`unfinished`] buckets from `bucket` on.
-#[must_use]
 pub fn unfinished_from(space: Space, bucket: u8) -> KeyRange {
     KeyRange::new(unfinished(space, bucket), build(space, UNFINISHED + 1, &[]))
 }
 
 /// Key of a transaction's part on a participant.
-#[must_use]
 pub fn part(space: Space, id: [u8; 16]) -> Bytes {
     build(space, PART, &id)
 }
 
 /// Key range of all [`part`] rows.
-#[must_use]
 pub fn parts(space: Space) -> KeyRange {
     KeyRange::prefix(&build(space, PART, &[]))
 }
 
 /// Returns the transaction id in a [`part`] key.
-#[must_use]
 pub fn id_of(key: &[u8]) -> Option<[u8; 16]> {
     key.get(SPACE_BYTES + 1..)?.try_into().ok()
 }
 
 /// Key of a Kafka transactional id.
-#[must_use]
 pub fn producer(space: Space, name: &str) -> Bytes {
     build(space, PRODUCER, name.as_bytes())
 }
 
 /// Key range of all transactional ids.
-#[must_use]
 pub fn producers(space: Space) -> KeyRange {
     KeyRange::prefix(&build(space, PRODUCER, &[]))
 }
 
 /// Key of an idempotency key's row.
-#[must_use]
 pub fn idempotency(space: Space, name: &str) -> Bytes {
     build(space, IDEMPOTENCY, name.as_bytes())
 }
 
 /// Returns the name in a [`producer`] or [`idempotency`] key.
-#[must_use]
 pub fn name_of(key: &[u8]) -> Option<&str> {
     std::str::from_utf8(key.get(SPACE_BYTES + 1..)?).ok()
 }
@@ -98,7 +87,6 @@ pub fn name_of(key: &[u8]) -> Option<&str> {
 ///
 /// # Panics
 /// If `row_key` is shorter than its [`Space`] prefix.
-#[must_use]
 pub fn expiry(space: Space, time_ms: i64, row_key: &[u8]) -> Bytes {
     build(space, EXPIRY, &[&time_ms.max(0).to_be_bytes(), strip_space(row_key)].concat())
 }
@@ -108,21 +96,18 @@ pub fn expiry(space: Space, time_ms: i64, row_key: &[u8]) -> Bytes {
 pub const ID_USE_OFFSET_MS: i64 = 1 << 62;
 
 /// Key range of the [`expiry`] entries from `time_ms` on.
-#[must_use]
 pub fn expiries_from(space: Space, time_ms: i64) -> KeyRange {
     let start = build(space, EXPIRY, &time_ms.max(0).to_be_bytes());
     KeyRange::new(start, build(space, EXPIRY + 1, &[]))
 }
 
 /// Returns the time and the row key in an [`expiry`] key.
-#[must_use]
 pub fn expiry_of(space: Space, key: &[u8]) -> Option<(i64, Bytes)> {
     let (time, row_key) = key.get(SPACE_BYTES + 1..)?.split_first_chunk()?;
     Some((i64::from_be_bytes(*time), with_space(space, row_key)))
 }
 
 /// Key of a participant's list of the units of work that have staged outputs for a partition.
-#[must_use]
 pub fn staged(space: Space, partition: PartitionId) -> Bytes {
     let mut suffix = [0; 9];
     suffix[1..].copy_from_slice(&partition.0.to_be_bytes());
@@ -130,7 +115,6 @@ pub fn staged(space: Space, partition: PartitionId) -> Bytes {
 }
 
 /// Key of a coordinator's list of the committed units of work that have outputs on `shard`.
-#[must_use]
 pub fn committed(space: Space, shard: ShardId) -> Bytes {
     let mut suffix = [1; 5];
     suffix[1..].copy_from_slice(&shard.0.to_be_bytes());
@@ -138,7 +122,6 @@ pub fn committed(space: Space, shard: ShardId) -> Bytes {
 }
 
 /// Key range of all rows of this module.
-#[must_use]
 pub fn all(space: Space) -> KeyRange {
     KeyRange::new(totals(space), build(space, ORDER + 1, &[]))
 }
@@ -165,7 +148,6 @@ pub enum Row {
 }
 
 /// Returns the type of row that a key belongs to; `None` for the keys of other modules.
-#[must_use]
 pub fn row_of(key: &[u8]) -> Option<Row> {
     match *key.get(SPACE_BYTES)? {
         TOTALS => Some(Row::Totals),

@@ -14,7 +14,6 @@ fn prefix(space: Space, partition: PartitionId) -> BytesMut {
 }
 
 /// Key of the last write of one process of a node.
-#[must_use]
 pub fn row(space: Space, partition: PartitionId, node: NodeId, process: [u8; 16]) -> Bytes {
     let mut key = prefix(space, partition);
     key.put_u32(node.0);
@@ -23,7 +22,6 @@ pub fn row(space: Space, partition: PartitionId, node: NodeId, process: [u8; 16]
 }
 
 /// Key range of the rows of all processes of a node.
-#[must_use]
 pub fn of_node(space: Space, partition: PartitionId, node: NodeId) -> KeyRange {
     let mut key = prefix(space, partition);
     key.put_u32(node.0);
@@ -31,7 +29,6 @@ pub fn of_node(space: Space, partition: PartitionId, node: NodeId) -> KeyRange {
 }
 
 /// Key range of the rows of all nodes.
-#[must_use]
 pub fn all(space: Space, partition: PartitionId) -> KeyRange {
     KeyRange::prefix(&prefix(space, partition))
 }

@@ -189,7 +189,6 @@ pub struct MemoryEngine {
 impl MemoryEngine {
     /// Opens the key-value store on a simulated disk. Engines that were opened on that disk earlier
     /// can no longer write.
-    #[must_use]
     pub fn open(disk: &Disk) -> Arc<Self> {
         let epoch = disk.rows().open();
         Arc::new(Self { disk: disk.clone(), epoch })

@@ -136,7 +136,6 @@ impl Faults {
     }
 
     /// Returns the number of unsynced writes and appends.
-    #[must_use]
     pub fn unsynced(&self) -> CrashRetention {
         CrashRetention {
             writes: self.disk.rows().unsynced(),
@@ -160,7 +159,6 @@ impl Faults {
     }
 
     /// Returns how often rare events have happened to the files, by name.
-    #[must_use]
     pub fn file_events(&self) -> BTreeMap<&'static str, u64> {
         self.disk.files().events.clone()
     }
@@ -187,14 +185,12 @@ impl Faults {
     }
 
     /// Returns the number of asynchronous reads that have been delayed. Neighbors share a read.
-    #[must_use]
     pub fn cold_reads(&self) -> u64 {
         self.disk.files().cold_reads
     }
 
     /// Returns and resets the time that synchronous reads outside
     /// [`blocking::run`](crate::blocking::run) would have waited for the disk.
-    #[must_use]
     pub fn take_blocked(&self) -> Duration {
         std::mem::take(&mut self.disk.files().blocked)
     }
@@ -220,14 +216,12 @@ impl Faults {
     }
 
     /// Returns all keys of a column family in order, for choosing a row to corrupt.
-    #[must_use]
     pub fn row_keys(&self, family: Family) -> Vec<Bytes> {
         let all = KeyRange::new(Vec::new(), vec![0xff; 64]);
         self.disk.rows().keys(family, &all)
     }
 
     /// Returns the locations of all stored payloads in order, for choosing one to corrupt.
-    #[must_use]
     pub fn payload_locations(&self) -> Vec<PayloadLocation> {
         self.disk.files().locations()
     }

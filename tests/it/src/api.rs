@@ -45,7 +45,6 @@ pub struct CallError {
 
 impl CallError {
     /// Whether an idempotent caller may succeed by retrying later or at another node.
-    #[must_use]
     pub fn is_retryable(&self) -> bool {
         match self.kind {
             ErrorKind::NotLeader
@@ -112,7 +111,6 @@ impl Api {
     ///
     /// # Panics
     /// Never: a socket address always forms a valid URI.
-    #[must_use]
     pub fn new(address: SocketAddrV4) -> Self {
         Self::with_timeout(address, wait::TIMEOUT)
     }
@@ -125,38 +123,32 @@ impl Api {
     }
 
     /// Returns a client for `kontiki.v1.Log`.
-    #[must_use]
     pub fn log(&self) -> LogClient<Channel> {
         let client = LogClient::new(self.channel.clone());
         client.max_decoding_message_size(MESSAGE_BYTES_MAX).max_encoding_message_size(usize::MAX)
     }
 
     /// Returns a client for `kontiki.v1.Transactions`.
-    #[must_use]
     pub fn transactions(&self) -> TransactionsClient<Channel> {
         TransactionsClient::new(self.channel.clone())
     }
 
     /// Returns a client for `kontiki.v1.Topics`.
-    #[must_use]
     pub fn topics(&self) -> TopicsClient<Channel> {
         TopicsClient::new(self.channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
 
     /// Returns a client for `kontiki.v1.Queue`.
-    #[must_use]
     pub fn queues(&self) -> QueueClient<Channel> {
         QueueClient::new(self.channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
 
     /// Returns a client for `kontiki.v1.Events`.
-    #[must_use]
     pub fn events(&self) -> EventsClient<Channel> {
         EventsClient::new(self.channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
 
     /// Returns a client for `kontiki.v1.Cluster`.
-    #[must_use]
     pub fn cluster(&self) -> ClusterClient<Channel> {
         ClusterClient::new(self.channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
     }
@@ -251,7 +243,6 @@ impl AnyNode {
     }
 
     /// Returns the currently selected node.
-    #[must_use]
     pub fn current(&self) -> Api {
         self.nodes[self.index.load(Ordering::Relaxed) % self.nodes.len()].clone()
     }

@@ -90,7 +90,6 @@ impl Cluster {
     }
 
     /// Returns the directory with the nodes' logs and data.
-    #[must_use]
     pub fn directory(&self) -> &Path {
         self.scratch.path()
     }
@@ -133,13 +132,11 @@ impl Cluster {
     }
 
     /// Returns the client addresses of the nodes.
-    #[must_use]
     pub fn addresses(&self) -> Vec<SocketAddrV4> {
         self.nodes.iter().map(|node| node.spec.client).collect()
     }
 
     /// Returns a client that fails over between all nodes.
-    #[must_use]
     pub fn any_node(&self) -> AnyNode {
         AnyNode::new(self.addresses())
     }

@@ -83,7 +83,6 @@ struct ScopeSpans {
 
 impl Span {
     /// Returns the value of a string attribute.
-    #[must_use]
     pub fn attribute(&self, key: &str) -> Option<&str> {
         Some(&self.attributes.iter().find(|it| it.key == key)?.value.as_ref()?.text)
     }
@@ -111,7 +110,6 @@ impl MockCollector {
     ///
     /// # Panics
     /// Panics if the collector has panicked.
-    #[must_use]
     pub fn spans(&self) -> Vec<Span> {
         self.spans.lock().expect("the mutex is not poisoned").clone()
     }

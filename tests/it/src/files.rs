@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 
 /// Lists all files under a directory, recursively and sorted. Directories that disappear during the
 /// scan are skipped.
-#[must_use]
 pub fn list_recursive(directory: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     let mut pending = vec![directory.to_path_buf()];
@@ -36,7 +35,6 @@ pub fn find_bytes(path: &Path, bytes: &[u8]) -> io::Result<Option<u64>> {
 
 /// Returns the offsets of `wanted` in `bytes`. Test programs are not optimized, so a loop of their
 /// own would take seconds for each preallocated file.
-#[must_use]
 pub fn offsets_of(bytes: &[u8], wanted: &[u8]) -> Vec<usize> {
     memchr::memmem::find_iter(bytes, wanted).collect()
 }

@@ -46,7 +46,6 @@ pub async fn get_with(
 }
 
 /// Returns the sum of a metric's samples in a Prometheus text exposition, or `None` if it has none.
-#[must_use]
 pub fn metric(exposition: &str, name: &str) -> Option<f64> {
     let samples = exposition.lines().filter_map(|line| {
         let rest = line.strip_prefix(name)?;

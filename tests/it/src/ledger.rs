@@ -56,7 +56,6 @@ pub struct Ledger {
 
 impl Ledger {
     /// Creates a tracker with no sent records.
-    #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
@@ -98,7 +97,6 @@ impl Ledger {
     }
 
     /// Returns the number of acknowledged records in a partition.
-    #[must_use]
     pub fn acknowledged_count(&self, partition: u32) -> u64 {
         let written = self.lock();
         let of_partition = written.iter().filter(|((p, _), _)| *p == partition);
@@ -115,7 +113,6 @@ impl Ledger {
 
     /// Returns a snapshot of the acknowledgements so far, for
     /// [`check_against`](Self::check_against).
-    #[must_use]
     pub fn acknowledgements(&self) -> Acknowledgements {
         let written = self.lock();
         let copy =
@@ -152,7 +149,6 @@ impl Ledger {
     }
 
     /// Returns a description of each invariant that the records in `read` violate.
-    #[must_use]
     pub fn violations(
         &self,
         known: &Acknowledgements,

@@ -12,13 +12,11 @@ pub struct RecordId {
 
 impl RecordId {
     /// Returns the text that is repeated to form the record's value.
-    #[must_use]
     pub fn marker(self) -> String {
         format!("<w{}#{:010}>", self.writer, self.number)
     }
 
     /// Returns the record's value: `bytes` long, but at least long enough to identify the record.
-    #[must_use]
     pub fn value(self, bytes: usize) -> Vec<u8> {
         let marker = self.marker().into_bytes();
         let length = bytes.max(marker.len());

@@ -22,7 +22,6 @@ pub const PANIC_ON: &str = "KONTIKI_TEST_PANIC_ON";
 ///
 /// # Panics
 /// If the file does not exist.
-#[must_use]
 pub fn binary() -> PathBuf {
     let path = std::env::var_os("KONTIKI_TEST_BINARY").map_or_else(own_binary, PathBuf::from);
     assert!(path.is_file(), "the executable under test, {}, does not exist", path.display());
@@ -36,7 +35,6 @@ pub fn binary() -> PathBuf {
 ///
 /// # Panics
 /// If the test's executable is not in a target directory.
-#[must_use]
 pub fn own_binary() -> PathBuf {
     let test = std::env::current_exe().expect("the test's executable has a path");
     let profile = test.ancestors().nth(2).expect("a test is inside the target directory");
@@ -44,7 +42,6 @@ pub fn own_binary() -> PathBuf {
 }
 
 /// Returns the key file of all nodes, if the environment variable `TEST_ENCRYPTED` is set.
-#[must_use]
 pub fn key_file() -> Option<PathBuf> {
     let path = || package_dir().join("test-only.key");
     std::env::var_os("TEST_ENCRYPTED").map(|_| path())
@@ -52,7 +49,6 @@ pub fn key_file() -> Option<PathBuf> {
 
 /// Returns the directory of this package, in which tests run. It is not compiled in, so that other
 /// clones can reuse the test programs.
-#[must_use]
 pub fn package_dir() -> PathBuf {
     std::env::current_dir().expect("the working directory exists")
 }
@@ -77,7 +73,6 @@ impl Node {
     ///
     /// # Panics
     /// Panics if the configuration file cannot be written.
-    #[must_use]
     pub fn new(spec: NodeSpec, members: &str, config: Option<&str>) -> Self {
         let mut arguments = vec![
             format!("--kafka-listen={}", spec.kafka),
@@ -138,7 +133,6 @@ impl Node {
     ///
     /// # Panics
     /// Panics if the node has not been started.
-    #[must_use]
     pub fn pid(&self) -> Pid {
         Pid::from_child(&self.process.as_ref().expect("the node was started").child)
     }
@@ -207,14 +201,12 @@ impl Node {
     }
 
     /// Returns the last 4 KiB of the node's log.
-    #[must_use]
     pub fn log_tail(&self) -> String {
         log_tail(&self.spec.log)
     }
 
     /// Returns a path through which the test can access the data directory. A private tmpfs is only
     /// reachable through `/proc/<pid>/root`.
-    #[must_use]
     pub fn visible_data(&self) -> PathBuf {
         match self.disk_bytes {
             None => self.spec.data.clone(),
@@ -230,7 +222,6 @@ impl Node {
     ///
     /// # Panics
     /// Panics if the node is not running.
-    #[must_use]
     pub fn resident_bytes(&self) -> u64 {
         let path = format!("/proc/{}/status", self.pid().as_raw_nonzero());
         let status = fs::read_to_string(path).expect("the process is running");
@@ -242,7 +233,6 @@ impl Node {
 
 /// Returns a command that runs `program` with a tmpfs of `bytes` mounted at `data`, in a private
 /// mount namespace. It needs no privileges if user namespaces are enabled.
-#[must_use]
 pub fn on_small_disk(bytes: u64, data: &Path, program: &Path) -> Command {
     let mut command = Command::new("unshare");
     command.args(["--user", "--map-root-user", "--mount", "--propagation", "private"]);
@@ -252,7 +242,6 @@ pub fn on_small_disk(bytes: u64, data: &Path, program: &Path) -> Command {
 }
 
 /// Whether this machine supports [`Node::disk_bytes`].
-#[must_use]
 pub fn supports_small_disks() -> bool {
     let mut command = on_small_disk(1 << 20, &std::env::temp_dir(), Path::new("true"));
     command.stdout(Stdio::null()).stderr(Stdio::null());
@@ -261,7 +250,6 @@ pub fn supports_small_disks() -> bool {
 
 /// Raises the open file limit of this process, which its nodes inherit, to the hard limit. Returns
 /// the new limit.
-#[must_use]
 pub fn raise_open_files() -> u64 {
     let limit = rustix::process::getrlimit(Resource::Nofile);
     let raised = Rlimit { current: limit.maximum, maximum: limit.maximum };

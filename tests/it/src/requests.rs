@@ -40,7 +40,6 @@ impl Method {
 ///
 /// # Panics
 /// Panics if the descriptors cannot be decoded.
-#[must_use]
 pub fn all() -> Vec<Method> {
     let set = FileDescriptorSet::decode(DESCRIPTORS).expect("the embedded descriptors are valid");
     let files: Vec<_> = set.file.iter().filter(|file| file.package() == PACKAGE).collect();

@@ -111,7 +111,6 @@ impl MockS3 {
     ///
     /// # Panics
     /// Panics if no key contains `part`.
-    #[must_use]
     pub fn flip_bit(&self, part: &str) -> String {
         let mut objects = self.objects();
         let found = objects.iter_mut().filter(|(key, _)| key.contains(part));
@@ -175,7 +174,6 @@ impl MockS3 {
     }
 
     /// Returns the number of requests since the last call.
-    #[must_use]
     pub fn take_requests(&self) -> usize {
         std::mem::take(&mut self.faults().requests)
     }

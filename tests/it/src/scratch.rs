@@ -43,7 +43,6 @@ impl ScratchDir {
     }
 
     /// Returns the directory's path.
-    #[must_use]
     pub fn path(&self) -> &Path {
         &self.path
     }

@@ -35,7 +35,6 @@ pub struct WriterOptions {
 
 impl WriterOptions {
     /// Returns options for batches of ten 600-byte records.
-    #[must_use]
     pub fn new(topic: &str, partition: u32, writer: u32) -> Self {
         Self {
             topic: topic.to_owned(),
@@ -66,7 +65,6 @@ struct Progress {
 
 impl Writer {
     /// Starts writing through the nodes at `addresses`.
-    #[must_use]
     pub fn start(
         addresses: Vec<SocketAddrV4>,
         ledger: Arc<Ledger>,
@@ -99,7 +97,6 @@ impl Writer {
     }
 
     /// Returns the longest time between two acknowledgements so far.
-    #[must_use]
     pub fn longest_gap(&self) -> Duration {
         self.progress.borrow().longest_gap
     }

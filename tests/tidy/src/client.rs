@@ -7,7 +7,6 @@ use crate::source::Source;
 /// Finds public types that users could construct or match exhaustively because they lack
 /// `#[non_exhaustive]`. Types that were already released are exempt; `released` is the text of the
 /// test that lists them.
-#[must_use]
 pub fn exhaustive_types(sources: &[Source], released: &str) -> Vec<Finding> {
     let mut findings = Vec::new();
     for source in sources.iter().filter(|source| source.path.starts_with("clients/rust/src")) {

@@ -121,7 +121,6 @@ const BARE_SPAWNS: &[&str] = &[
 ];
 
 /// Finds every use of a banned fragment.
-#[must_use]
 pub fn banned(sources: &[Source]) -> Vec<Finding> {
     let mut findings = Vec::new();
     for source in sources {
@@ -154,7 +153,6 @@ pub fn banned(sources: &[Source]) -> Vec<Finding> {
 }
 
 /// Finds messages of the server that ask for a higher feature level in their own words.
-#[must_use]
 pub fn level_advice(sources: &[Source]) -> Vec<Finding> {
     const PHRASES: [&str; 6] = [
         "raise-feature-level",
@@ -218,7 +216,6 @@ fn is_allowed(path: &Path, allowed: &[&str]) -> bool {
 }
 
 /// Finds every `unsafe` that has no `SAFETY:` comment.
-#[must_use]
 pub fn unexplained_unsafe(sources: &[Source]) -> Vec<Finding> {
     let mut findings = Vec::new();
     for source in sources {

@@ -13,7 +13,6 @@ use prost_types::{
 ///
 /// # Panics
 /// If the descriptors cannot be decoded or do not contain the package.
-#[must_use]
 pub fn lines(descriptors: &[u8], package: &str) -> Vec<String> {
     let set =
         FileDescriptorSet::decode(descriptors).expect("the build generates valid descriptors");
@@ -92,7 +91,6 @@ fn field_line(name: &str, message: &DescriptorProto, field: &FieldDescriptorProt
 
 /// Compares the checked-in API contract with the current one. Returns the removed lines and the
 /// added lines.
-#[must_use]
 pub fn compare(frozen: &[&str], current: &[String]) -> (Vec<String>, Vec<String>) {
     let removed = frozen.iter().filter(|line| !current.iter().any(|n| n == *line));
     let added = current.iter().filter(|line| !frozen.contains(&line.as_str()));

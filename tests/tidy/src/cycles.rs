@@ -19,7 +19,6 @@ type Module = Vec<String>;
 type Imports = BTreeMap<Module, BTreeSet<Module>>;
 
 /// Finds cycles of more than [`CYCLE_FILES_MAX`] files.
-#[must_use]
 pub fn large(sources: &[Source]) -> Vec<Finding> {
     let mut crates: BTreeMap<PathBuf, BTreeMap<Module, &Source>> = BTreeMap::new();
     for source in sources {

@@ -90,7 +90,6 @@ const EXCLUSIVE: &[(&str, &[&str])] = &[
 ];
 
 /// Finds forbidden dependencies in the workspace's manifests.
-#[must_use]
 pub fn violations(manifests: &[&TextFile]) -> Vec<Finding> {
     let mut findings = Vec::new();
     for manifest in manifests {

@@ -32,7 +32,6 @@ struct Definition {
 }
 
 /// Finds undocumented codes, documented codes that do not exist, and duplicates.
-#[must_use]
 pub fn undocumented(repository: &Repository) -> Vec<Finding> {
     let (used, mut findings) = definitions(repository);
     let Some(page) = repository.named("errors.md").find(|text| text.path.ends_with(PAGE)) else {
@@ -61,7 +60,6 @@ pub fn undocumented(repository: &Repository) -> Vec<Finding> {
 }
 
 /// Returns the path and the expected text of each client's file of constants.
-#[must_use]
 pub fn client_constants(repository: &Repository) -> [(&'static str, String); 2] {
     let mut rust = format!("// {HEADER}\n\n");
     let mut python = format!("\"\"\"{HEADER}\"\"\"\n\n");

@@ -23,7 +23,6 @@ struct Constant<'a> {
 }
 
 /// Finds the constants at or below the floor that are public, or outside the module `legacy`.
-#[must_use]
 pub fn unconfined(sources: &[Source]) -> Vec<Finding> {
     let constants: Vec<Constant<'_>> = sources.iter().flat_map(constants).collect();
     let is_floor = |it: &&Constant<'_>| it.name == "FLOOR" && it.path == Path::new(LEVELS);
@@ -70,7 +69,6 @@ fn number_after(code: &str, prefix: &str) -> Option<u32> {
 }
 
 /// Finds production code outside the state machines that writes a level as a number.
-#[must_use]
 pub fn numbers(sources: &[Source]) -> Vec<Finding> {
     let is_checked = |it: &&Source| !NUMBERS_ALLOWED.iter().any(|path| it.path.starts_with(path));
     let mut findings = Vec::new();

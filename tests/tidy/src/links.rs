@@ -7,7 +7,6 @@ use crate::Finding;
 use crate::repository::{Repository, TextFile};
 
 /// Finds links to files or headings that do not exist.
-#[must_use]
 pub fn broken(repository: &Repository) -> Vec<Finding> {
     let texts = repository.texts.iter().map(|text| text.path.as_path());
     let others = repository.binary_files.iter().map(PathBuf::as_path);

@@ -5,7 +5,6 @@ use crate::Finding;
 use crate::source::{Line, Source};
 
 /// Finds undocumented public fields in structs named `Options`, `…Options` or `Limits`.
-#[must_use]
 pub fn undocumented(sources: &[Source]) -> Vec<Finding> {
     let mut findings = Vec::new();
     for source in sources {

@@ -35,7 +35,6 @@ impl Repository {
     ///
     /// # Panics
     /// If a file cannot be read.
-    #[must_use]
     pub fn read() -> Self {
         let root = Path::new(env!("CARGO_MANIFEST_DIR"))
             .ancestors()

@@ -7,7 +7,6 @@ use crate::source::Source;
 pub const FUNCTION_LINES_MAX: usize = 70;
 
 /// Finds non-test functions longer than [`FUNCTION_LINES_MAX`].
-#[must_use]
 pub fn long_functions(sources: &[Source]) -> Vec<Finding> {
     let mut findings = Vec::new();
     for source in sources {

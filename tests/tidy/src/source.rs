@@ -32,7 +32,6 @@ pub struct Source {
 
 impl Source {
     /// Parses the text of a file.
-    #[must_use]
     pub fn parse(path: PathBuf, text: &str) -> Self {
         let mut lines = lexer::lines(text);
         if is_test_file(&path) {
@@ -50,7 +49,6 @@ impl Source {
 
     /// Returns the directory of the file's crate and the file's module path, or `None` if the file
     /// is not under a `src` directory.
-    #[must_use]
     pub fn crate_and_module(&self) -> Option<(PathBuf, Vec<String>)> {
         let parts: Vec<String> =
             self.path.iter().map(|part| part.to_string_lossy().into_owned()).collect();
@@ -66,7 +64,6 @@ impl Source {
 
     /// Returns the 1-based line of the closing brace or semicolon of the item that starts on
     /// `line`.
-    #[must_use]
     pub fn end_of_item(&self, line: usize) -> usize {
         end_of_item(&self.lines, line - 1) + 1
     }

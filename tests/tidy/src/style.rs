@@ -11,7 +11,6 @@ pub const FILE_LINES_MAX: usize = 600;
 pub const LINE_CHARS_MAX: usize = 100;
 
 /// Finds files longer than [`FILE_LINES_MAX`].
-#[must_use]
 pub fn long_files(sources: &[Source]) -> Vec<Finding> {
     let long = sources.iter().filter(|source| source.lines.len() > FILE_LINES_MAX);
     long.map(|source| {
@@ -26,7 +25,6 @@ pub fn long_files(sources: &[Source]) -> Vec<Finding> {
 
 /// Finds lines longer than [`LINE_CHARS_MAX`]. Table rows in doc comments and lines with a URL
 /// are exempt, because they cannot be wrapped.
-#[must_use]
 pub fn long_lines(sources: &[Source]) -> Vec<Finding> {
     let mut findings = Vec::new();
     for source in sources {
@@ -45,7 +43,6 @@ pub fn long_lines(sources: &[Source]) -> Vec<Finding> {
 }
 
 /// Finds files that do not start with a `//!` comment. Test files are exempt.
-#[must_use]
 pub fn missing_headers(sources: &[Source]) -> Vec<Finding> {
     let product = sources.iter().filter(|source| source.lines.iter().any(|line| !line.is_test));
     let without = product.filter(|source| {
@@ -60,7 +57,6 @@ pub fn missing_headers(sources: &[Source]) -> Vec<Finding> {
 }
 
 /// Finds files in a crate's `src` that do not follow the layout of modules and unit tests.
-#[must_use]
 pub fn other_layouts(sources: &[Source]) -> Vec<Finding> {
     let message = "a module is NAME.rs with submodules in NAME/, and its tests are `mod tests`";
     let differs = |source: &&Source| {
@@ -74,7 +70,6 @@ pub fn other_layouts(sources: &[Source]) -> Vec<Finding> {
 
 /// Finds doc comments that open with "What", "Who", "Whoever" or "See the module" instead of naming
 /// their subject. Generated and released files are exempt: the repository walk skips them.
-#[must_use]
 pub fn vague_doc_comments(sources: &[Source]) -> Vec<Finding> {
     const OPENINGS: [&str; 4] = ["What", "Who", "Whoever", "See the module"];
     let mut findings = Vec::new();
@@ -100,7 +95,6 @@ pub fn vague_doc_comments(sources: &[Source]) -> Vec<Finding> {
 }
 
 /// Finds file and directory names that are too generic, such as `utils`.
-#[must_use]
 pub fn generic_names(sources: &[Source]) -> Vec<Finding> {
     const GENERIC: [&str; 8] =
         ["utils", "util", "common", "helpers", "helper", "misc", "impls", "manager"];
@@ -121,7 +115,6 @@ pub fn generic_names(sources: &[Source]) -> Vec<Finding> {
 /// Finds strings that no file may contain: merge conflict markers and the hosts of package
 /// registries (builds fetch packages through the standard clients, with the machine's mirror
 /// configuration). The strings are built from halves so that this file does not contain them.
-#[must_use]
 pub fn forbidden_words(texts: &[TextFile]) -> Vec<Finding> {
     let words: Vec<String> = [
         ["static.crates", ".io"],

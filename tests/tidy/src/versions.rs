@@ -15,7 +15,6 @@ const DECLARATIONS: [(&str, &str); 4] = [
 ];
 
 /// Finds the declarations that are missing or differ from `version`.
-#[must_use]
 pub fn mismatches(texts: &[TextFile], version: &str) -> Vec<Finding> {
     let check = |(path, prefix): (&str, &str)| {
         let file = texts.iter().find(|file| file.path == Path::new(path));

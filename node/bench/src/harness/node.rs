@@ -52,7 +52,6 @@ impl NodeSpec {
     }
 
     /// Returns the arguments that every release accepts. The caller adds the members and gateways.
-    #[must_use]
     pub fn arguments(&self) -> Vec<OsString> {
         vec![
             "server".into(),
@@ -67,7 +66,6 @@ impl NodeSpec {
 }
 
 /// Returns the value of `--initial-members` for these nodes.
-#[must_use]
 pub fn initial_members(nodes: &[NodeSpec]) -> String {
     Vec::from_iter(nodes.iter().map(|node| format!("{}={}", node.id, node.peer))).join(",")
 }

@@ -70,7 +70,6 @@ impl Drop for Process {
 }
 
 /// Returns the last 4 KiB of a log.
-#[must_use]
 pub fn log_tail(log: &Path) -> String {
     match fs::read(log) {
         Ok(text) => String::from_utf8_lossy(&text[text.len().saturating_sub(4_096)..]).into_owned(),

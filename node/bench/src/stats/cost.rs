@@ -20,7 +20,6 @@ pub struct ResourceUsage {
 impl ResourceUsage {
     /// Returns the usage of the processes `roots` and all their descendants. Roots that no longer
     /// exist are ignored.
-    #[must_use]
     pub fn of_trees(roots: &[u32]) -> Self {
         let found = stats();
         let parents = found.iter().map(|(pid, stat)| (*pid, stat.parent)).collect();
@@ -36,7 +35,6 @@ impl ResourceUsage {
     }
 
     /// Returns the usage of this process, excluding its children.
-    #[must_use]
     pub fn of_this_process() -> Self {
         let pid = std::process::id();
         let ticks = read(pid, "stat").as_deref().and_then(own_ticks).unwrap_or(0);
@@ -48,7 +46,6 @@ impl ResourceUsage {
     }
 
     /// Returns the usage since `earlier`. Resident memory is the larger of the two values.
-    #[must_use]
     pub fn since(self, earlier: Self) -> Self {
         Self {
             cpu_s: self.cpu_s - earlier.cpu_s,
@@ -59,7 +56,6 @@ impl ResourceUsage {
 }
 
 /// Returns the highest resident memory that a process has had, or `None` if it does not exist.
-#[must_use]
 pub fn peak_resident_bytes(pid: u32) -> Option<u64> {
     parse_size(&read(pid, "status")?, "VmHWM:")
 }

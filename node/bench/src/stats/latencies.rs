@@ -20,13 +20,11 @@ impl Latencies {
     }
 
     /// Returns a quantile in milliseconds, or `None` if nothing was recorded.
-    #[must_use]
     pub fn quantile_ms(&self, quantile: f64) -> Option<f64> {
         (!self.0.is_empty()).then(|| self.0.value_at_quantile(quantile) as f64 / 1_000.0)
     }
 
     /// Returns the maximum in milliseconds, or `None` if nothing was recorded.
-    #[must_use]
     pub fn max_ms(&self) -> Option<f64> {
         (!self.0.is_empty()).then(|| self.0.max() as f64 / 1_000.0)
     }

@@ -15,7 +15,6 @@ pub struct Spread {
 
 impl Spread {
     /// Returns the spread of `values`, or `None` if there are none.
-    #[must_use]
     pub fn of(values: impl IntoIterator<Item = f64>) -> Option<Self> {
         let mut values: Vec<f64> = values.into_iter().collect();
         values.sort_by(f64::total_cmp);
@@ -25,7 +24,6 @@ impl Spread {
     }
 
     /// Formats the median with `digits` decimals, followed by the range if the values differ.
-    #[must_use]
     pub fn show(&self, digits: usize) -> String {
         let Self { median, min, max } = self;
         if min == max {

@@ -2,7 +2,6 @@
 
 /// Formats `rows` as a table, padding each column to its widest cell. The first row has the
 /// headings, and all rows must have as many cells. Returns an empty string if there are no rows.
-#[must_use]
 pub fn markdown(rows: &[Vec<String>]) -> String {
     let columns = rows.first().map_or(0, Vec::len);
     let widths: Vec<usize> = (0..columns)

@@ -59,7 +59,6 @@ pub struct TopicLag {
 
 impl GroupActivity {
     /// Returns `empty`, `rebalancing` or `stable`.
-    #[must_use]
     pub fn state(&self) -> &'static str {
         match (self.members, self.is_rebalancing) {
             (0, _) => "empty",

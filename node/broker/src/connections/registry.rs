@@ -166,7 +166,6 @@ impl ConnectionRecord {
 
 impl Registration {
     /// Returns the connection's record.
-    #[must_use]
     pub fn record(&self) -> &Arc<ConnectionRecord> {
         &self.record
     }

@@ -96,7 +96,6 @@ impl VisibleActivity {
 }
 
 /// Returns the reason why a transaction needs attention.
-#[must_use]
 pub fn transaction_symptom(transaction: &TransactionInfo, now_ms: i64) -> Option<Symptom> {
     let ms = u64::try_from(now_ms - transaction.started_ms).ok()?;
     let is_stalled = ms >= STALLED_MS && !matches!(transaction.state, State::Complete(_));
@@ -200,7 +199,6 @@ impl GroupActivity {
 
 impl SubscriptionActivity {
     /// Returns the reason why the subscription needs attention.
-    #[must_use]
     pub fn symptom(&self, now_ms: i64) -> Option<Symptom> {
         if let Some(denial) = &self.denial {
             let records = self.lag.map_or(0, |(records, _)| records);

@@ -86,25 +86,21 @@ kinds! {
 
 impl FindingKind {
     /// Returns the name in the API and in metrics.
-    #[must_use]
     pub fn name(self) -> &'static str {
         KINDS[self as usize].0
     }
 
     /// Returns the type of the objects that have such findings.
-    #[must_use]
     pub fn object(self) -> Kind {
         KINDS[self as usize].1
     }
 
     /// Returns the heading of a list of such findings.
-    #[must_use]
     pub fn title(self) -> &'static str {
         KINDS[self as usize].3
     }
 
     /// Returns the next step. Commands and settings are in backticks.
-    #[must_use]
     pub fn advice(self) -> &'static str {
         KINDS[self as usize].4
     }
@@ -152,14 +148,12 @@ pub(super) enum Evidence {
 
 impl Symptom {
     /// Returns `Critical` if messages cannot move until an operator acts.
-    #[must_use]
     pub fn severity(&self) -> Severity {
         let is_blocked = self.kind == FindingKind::Stuck && self.evidence != Evidence::Parked;
         if is_blocked { Severity::Critical } else { Severity::Warning }
     }
 
     /// Returns one to three words for a list.
-    #[must_use]
     pub fn label(&self) -> &'static str {
         if self.evidence == Evidence::BreakerHalfOpen {
             "breaker half-open"
@@ -173,7 +167,6 @@ impl Symptom {
     }
 
     /// Describes the observation in sentences.
-    #[must_use]
     pub fn text(&self) -> String {
         let (messages, records) = (plural(self.count, "message"), plural(self.count, "record"));
         match &self.evidence {

@@ -11,7 +11,6 @@ pub type Values = [f32; WIDTH];
 pub const UNKNOWN: Values = [f32::NAN; WIDTH];
 
 /// Builds a sample from its first metrics. The others are unknown.
-#[must_use]
 pub fn values(metrics: &[Option<f64>]) -> Values {
     std::array::from_fn(|at| metrics.get(at).copied().flatten().map_or(f32::NAN, |it| it as f32))
 }
@@ -39,7 +38,6 @@ impl Kind {
         [Self::Cluster, Self::Queue, Self::Topic, Self::Group, Self::Subscription];
 
     /// Returns the name in lower case.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Cluster => "cluster",
@@ -51,7 +49,6 @@ impl Kind {
     }
 
     /// Returns the names of the metrics. Those that end in `_in` or `_out` are rates per second.
-    #[must_use]
     pub fn metrics(self) -> &'static [&'static str] {
         match self {
             Self::Cluster => &["problems", "unreachable"],

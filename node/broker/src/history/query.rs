@@ -23,13 +23,11 @@ pub struct Window {
 
 impl Window {
     /// Returns the length of a slot.
-    #[must_use]
     pub fn step_ms(self) -> i64 {
         RESOLUTIONS[self.resolution].step_ms
     }
 
     /// Returns the start of the first slot, in milliseconds since 1970.
-    #[must_use]
     pub fn start_ms(self) -> i64 {
         i64::from(self.first) * self.step_ms()
     }
@@ -74,7 +72,6 @@ fn known(value: f32) -> Option<f32> {
 impl Store {
     /// Returns the window that ends with the newest sample and covers `range_ms`, or at most a day,
     /// in the finest resolution that can.
-    #[must_use]
     pub fn window(&self, range_ms: i64) -> Window {
         let resolution = usize::from(range_ms > RESOLUTIONS[0].span_ms);
         let slots = RESOLUTIONS[resolution];
@@ -84,7 +81,6 @@ impl Store {
 
     /// Returns the values of one series. With `id`, those of an earlier object with the same name
     /// are not returned.
-    #[must_use]
     pub fn columns(&self, kind: Kind, name: &str, id: Option<u64>, window: Window) -> Columns {
         let series = self.series[kind as usize].get(name);
         let series = series.filter(|series| id.is_none_or(|id| id == series.id));
@@ -98,13 +94,11 @@ impl Store {
     }
 
     /// Returns the id of the object whose values are recorded under a name.
-    #[must_use]
     pub fn id(&self, kind: Kind, name: &str) -> Option<u64> {
         self.series[kind as usize].get(name).map(|series| series.id)
     }
 
     /// Whether the memory limit may have removed a part of an object's values in `window`.
-    #[must_use]
     pub fn may_lack(&self, kind: Kind, name: &str, window: Window) -> bool {
         let series = self.series[kind as usize].get(name);
         let first = series.and_then(|series| series.tracks[1].runs().first()).map(|run| run.first);
@@ -114,7 +108,6 @@ impl Store {
 
     /// Sums the series whose names `is_included` accepts. A sum is unknown if one of its terms is.
     /// Since each term is a slot's highest sample, the sum can exceed the highest total.
-    #[must_use]
     pub fn sum(&self, kind: Kind, is_included: impl Fn(&str) -> bool, window: Window) -> Columns {
         // For each slot and metric, the change of the sum and of the known and unknown terms.
         let mut changes = vec![[[0_i128; 3]; WIDTH]; window.index(window.last) + 2];
@@ -143,7 +136,6 @@ impl Store {
 
     /// Returns at most `count` objects whose first metric was above 0, highest peak first. Only
     /// names that `is_included` accepts are considered.
-    #[must_use]
     pub fn peaks(
         &self,
         kind: Kind,

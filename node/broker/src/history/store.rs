@@ -38,7 +38,6 @@ pub struct Store {
 
 impl Store {
     /// Creates an empty store that uses at most `bytes_max`, or [`BYTES_MIN`] if that is more.
-    #[must_use]
     pub fn new(bytes_max: usize, now_ms: i64) -> Self {
         Self {
             series: Default::default(),
@@ -52,19 +51,16 @@ impl Store {
     }
 
     /// Returns the bytes in use, and their limit.
-    #[must_use]
     pub fn usage(&self) -> (usize, usize) {
         (self.bytes, self.bytes_max)
     }
 
     /// Returns the last time at which the memory limit cost an existing object its history.
-    #[must_use]
     pub fn dropped_ms(&self) -> Option<i64> {
         self.dropped_ms.filter(|it| self.finished_ms.saturating_sub(*it) < RESOLUTIONS[1].span_ms)
     }
 
     /// Returns the time between the two newest samples, unless there is a gap between them.
-    #[must_use]
     pub fn interval_ms(&self) -> Option<i64> {
         let (time_ms, previous_ms) = self.sample_ms;
         Some(time_ms.saturating_sub(previous_ms?))

@@ -46,7 +46,6 @@ fn decode(bytes: &[u8], slots: &RangeInclusive<u32>) -> Track {
 impl Store {
     /// Returns a page of the series whose names follow `after`, with their slots from `since_ms`.
     /// An empty page is the last.
-    #[must_use]
     pub fn export(&self, kind: Kind, after: Option<&str>, since_ms: i64) -> Vec<EncodedSeries> {
         let names = (after.map_or(Unbounded, Excluded), Unbounded);
         let (mut page, mut bytes) = (Vec::new(), 0);

@@ -27,7 +27,6 @@ impl Session {
 
     /// Returns the state of backups and restores; `None` if the client may not describe the
     /// cluster.
-    #[must_use]
     pub fn backup_status(&self) -> Option<BackupStatus> {
         let allowed = self.caller.client.allowed_on(Right::Describe, Scope::Cluster);
         allowed.then(|| self.cluster.backup_status())
@@ -35,14 +34,12 @@ impl Session {
 
     /// Returns the end of the cluster's last grace period, if one is running. As with
     /// [`describe_grace`](Self::describe_grace), this needs no permission.
-    #[must_use]
     pub fn grace_until_ms(&self) -> Option<i64> {
         let until_ms = self.services.node.catalog.read(|catalog| catalog.grace().until_ms);
         (self.time_ms() < until_ms).then_some(until_ms)
     }
 
     /// Returns the end of the running grace period of a topic or queue that the client may see.
-    #[must_use]
     pub fn grace_until_ms_of(&self, name: &str) -> Option<i64> {
         let (kind, until_ms) = self.services.node.catalog.read(|catalog| {
             let topic = catalog.topic_named(name)?;

@@ -186,7 +186,6 @@ impl Session {
     }
 
     /// Returns the permissions that a standby link may need, and that the client lacks.
-    #[must_use]
     pub fn missing_link_permissions(&self) -> Vec<String> {
         let all = [
             (Right::Read, Kind::Cluster, "read cluster"),
@@ -200,7 +199,6 @@ impl Session {
 
     /// Returns the notice about a running grace period. As with
     /// [`describe_grace`](Self::describe_grace), this needs no permission.
-    #[must_use]
     pub fn grace_notice(&self) -> Option<Problem> {
         self.cluster.grace_notice()
     }

@@ -42,32 +42,27 @@ impl Session {
     }
 
     /// Whether `node` is reachable from this node. Like metadata, this needs no permission.
-    #[must_use]
     pub fn is_reachable(&self, node: u32) -> bool {
         self.services.node.raft.reachable(NodeId(node))
     }
 
     /// Whether this node reaches too few of the catalog's voters to make a change.
-    #[must_use]
     pub fn is_cut_off_from_catalog(&self) -> bool {
         self.services.node.router.is_cut_off_from(kontiki_storage::id::ShardId::CATALOG)
     }
 
     /// Returns this node's rack, if it has one. Like metadata, this needs no permission.
-    #[must_use]
     pub fn rack(&self) -> Option<String> {
         self.services.node.catalog.read(|catalog| catalog.node(self.node())?.spec.rack.clone())
     }
 
     /// Returns the time since this node last lost its connection to `node`, if it ever has.
-    #[must_use]
     pub fn since_connection_lost(&self, node: u32) -> Option<Duration> {
         self.services.node.raft.since_link_lost(NodeId(node))
     }
 
     /// Returns (shard, node) for each replica that is catching up with its leader. The data may be
     /// about a second old. Any client may call this.
-    #[must_use]
     pub fn lagging_replicas(&self) -> BTreeSet<(u32, u32)> {
         let mut lagging = BTreeSet::new();
         for shard in &self.cluster.latest().shards {
@@ -173,7 +168,6 @@ impl Session {
     }
 
     /// Returns the preferred leaders and replica orders. Like metadata, this needs no permission.
-    #[must_use]
     pub fn replica_orders(&self) -> Arc<ReplicaOrders> {
         self.services.node.catalog.replica_orders()
     }

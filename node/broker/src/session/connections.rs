@@ -14,7 +14,6 @@ const MONITORING: &str = "monitoring";
 impl Session {
     /// Whether the client may see the connections of other users: it is an administrator, or has
     /// the role `monitoring`.
-    #[must_use]
     pub fn sees_all_connections(&self) -> bool {
         let client = &self.caller.client;
         client.may_do_everything() || client.roles().iter().any(|role| role == MONITORING)

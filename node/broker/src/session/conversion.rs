@@ -62,7 +62,6 @@ impl Session {
     }
 
     /// Returns the schema of a topic or queue, if it has one and the client may describe both.
-    #[must_use]
     pub fn destination_schema(&self, name: &str, part: Part) -> Option<DestinationSchema> {
         let may_describe = |kind, name: &str| self.client().allowed(Right::Describe, kind, name);
         let is_queue =

@@ -328,7 +328,6 @@ impl Publisher {
     }
 
     /// See [`exchanges::Publisher::has_room`].
-    #[must_use]
     pub fn has_room(&self) -> bool {
         self.publisher.has_room()
     }

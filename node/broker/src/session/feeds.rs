@@ -135,7 +135,6 @@ impl Session {
 
     /// Returns the feeds of `user` that are paused because of that owner, and that the client may
     /// describe. Not counted as a request: it completes the response to the user's deletion.
-    #[must_use]
     pub fn paused_feeds_of(&self, user: &str) -> Vec<String> {
         let mut all = self.services.node.catalog.read(denied_feeds);
         // The certificate of `ops` also has the rights of the user `CN=ops`.

@@ -37,7 +37,6 @@ impl Session {
 
     /// Whether this node believes that it is the coordinator of a consumer group. It does not ask
     /// other nodes.
-    #[must_use]
     pub fn coordinates(&self, group: &str) -> bool {
         self.services.groups.coordinator(group).is_ok_and(|node| node == Some(self.node()))
     }
@@ -340,7 +339,6 @@ impl Session {
     }
 
     /// Returns the partitions assigned to a member, limited to topics that the client may see.
-    #[must_use]
     pub fn partitions_of(&self, member: &MemberDescription) -> Vec<(String, u32)> {
         let visible = self.caller.visible(Right::Describe, &[Kind::Topic]);
         let mut partitions = self.services.groups.partitions_of(member);

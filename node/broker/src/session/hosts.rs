@@ -110,7 +110,6 @@ impl Session {
     }
 
     /// Returns a component's parameters that the client may see, in one virtual host or in all.
-    #[must_use]
     pub fn parameters(&self, component: Component, host: Option<&str>) -> Vec<Arc<Parameter>> {
         let mut all: Vec<_> = self
             .services
@@ -122,7 +121,6 @@ impl Session {
     }
 
     /// Returns a parameter, if it exists and the client may see it.
-    #[must_use]
     pub fn parameter(&self, key: &ParameterKey) -> Option<Arc<Parameter>> {
         let found =
             self.services.node.catalog.read(|catalog| catalog.parameters().get(key).cloned());
@@ -213,7 +211,6 @@ impl Session {
 
     /// Returns the name of the topic that stores a stream, or would store a new one. In `/`, a name
     /// that Kafka's rules refuse gets the virtual host's prefix.
-    #[must_use]
     pub fn stream_topic(&self, host: &str, name: &str) -> String {
         let native = host::native(host, name);
         self.services.node.catalog.read(|catalog| {
@@ -228,7 +225,6 @@ impl Session {
     }
 
     /// Returns the id of a topic that is not a queue, if it exists and the client may see it.
-    #[must_use]
     pub fn stream_id(&self, name: &str) -> Option<u64> {
         let id = self.services.node.catalog.read(|catalog| {
             catalog.topic_named(name).filter(|it| it.queue.is_none()).map(|it| it.topic.0)
@@ -237,7 +233,6 @@ impl Session {
     }
 
     /// Returns the number of partitions of a topic, if it exists and the client may see it.
-    #[must_use]
     pub fn stream_partitions(&self, name: &str) -> Option<usize> {
         let catalog = &self.services.node.catalog;
         let count = catalog.read(|catalog| catalog.topic_named(name).map(|it| it.partitions.len()));
@@ -273,7 +268,6 @@ impl Session {
     }
 
     /// Returns the version of this node's copy of the catalog, which grows with each change.
-    #[must_use]
     pub fn catalog_version(&self) -> u64 {
         self.services.node.catalog.read(|catalog| catalog.version().0)
     }
@@ -281,7 +275,6 @@ impl Session {
     /// Returns the ids and names of the topics and queues that changed after catalog version
     /// `version`; `None` if that is unknown. Deleted ones, and those hidden from the client, have
     /// no name.
-    #[must_use]
     pub fn topics_changed_since(&self, version: u64) -> Option<Vec<(u64, Option<String>)>> {
         let visible = self.caller.visible(Right::Describe, &[Kind::Queue, Kind::Topic]);
         self.services.node.catalog.read(|catalog| {
@@ -314,26 +307,22 @@ impl Session {
     }
 
     /// Whether the cluster has reached a feature level.
-    #[must_use]
     pub fn has_feature_level(&self, level: FeatureLevel) -> bool {
         self.services.node.supports(level)
     }
 
     /// Returns the cluster's feature level, as far as this node knows.
-    #[must_use]
     pub fn feature_level(&self) -> FeatureLevel {
         self.services.node.feature_level()
     }
 
     /// Whether an AMQP declaration puts this queue of another protocol under policies.
-    #[must_use]
     pub fn is_adoptable(&self, queue: u64) -> bool {
         let first = self.services.node.catalog.read(|it| it.cluster()?.adopts_from);
         queue >= first.unwrap_or(0)
     }
 
     /// Returns a unique name that cannot be guessed.
-    #[must_use]
     pub fn unique_name(&self) -> String {
         self.services.node.random_name()
     }

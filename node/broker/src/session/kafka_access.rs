@@ -118,7 +118,6 @@ impl Session {
     }
 
     /// Returns the rate limit that client quotas impose on this client when it uses `client_id`.
-    #[must_use]
     pub fn rate_limit(&self, client_id: &str, traffic: Traffic) -> Option<Arc<RateLimit>> {
         self.caller.auth.rate_limit(&self.caller.client, client_id, traffic)
     }

@@ -26,7 +26,6 @@ impl Session {
     }
 
     /// Returns the groups that have configs which the client may describe, sorted.
-    #[must_use]
     pub fn configured_groups(&self) -> Vec<String> {
         let catalog = &self.services.node.catalog;
         let mut groups: Vec<String> =
@@ -37,7 +36,6 @@ impl Session {
     }
 
     /// Returns the defaults and limits of consumer groups. Any client may call this.
-    #[must_use]
     pub fn group_options(&self) -> &GroupOptions {
         &self.services.node.options.groups
     }

@@ -52,14 +52,12 @@ impl Session {
 
     /// Returns whether a partition can accept [`Semantics::KafkaResuming`] batches. Call it only
     /// for a partition that has refused an authorized write.
-    #[must_use]
     pub fn resumption(&self, topic: &str, partition: u32) -> Resumption {
         self.services.log.resumption(topic, partition)
     }
 
     /// Returns the index and fault of the first `limit` invalid records of a Kafka batch. Call it
     /// only for a partition that has refused an authorized write.
-    #[must_use]
     pub fn invalid_records(
         &self,
         topic: &str,
@@ -72,7 +70,6 @@ impl Session {
 
     /// Whether this node can confirm that a position has this leader epoch. Call it only for a
     /// committed offset that the client may read.
-    #[must_use]
     pub fn has_epoch_at(&self, topic: &str, partition: u32, position: u64, epoch: u32) -> bool {
         self.services.log.has_epoch_at(topic, partition, position, epoch)
     }

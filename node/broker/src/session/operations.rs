@@ -72,7 +72,6 @@ operations! {
 impl Session {
     /// Whether the client may perform `operation` on the object `name`. The name is ignored for
     /// connections and users.
-    #[must_use]
     pub fn can(&self, operation: Operation, name: &str) -> bool {
         let (verb, client) = (operation.verb(), self.client());
         let Some((right, kind)) = verb.permission() else { return true };
@@ -87,7 +86,6 @@ impl Session {
     }
 
     /// Whether the client may remove a binding from the exchange `source` to the object `name`.
-    #[must_use]
     pub fn can_unbind(&self, source: &str, kind: Kind, name: &str) -> bool {
         self.client().allowed(Right::Read, Kind::Exchange, source)
             && self.client().allowed(Right::Write, kind, name)

@@ -355,7 +355,6 @@ impl Session {
     }
 
     /// Returns how long it takes to lease messages for a consumer.
-    #[must_use]
     pub fn lease_time(&self, consumer: &Attachment) -> Duration {
         self.services.queues.lease_time(consumer)
     }

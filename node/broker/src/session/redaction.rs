@@ -200,14 +200,12 @@ impl Session {
     }
 
     /// Whether responses may name this object.
-    #[must_use]
     pub fn may_describe(&self, kind: Kind, name: &str) -> bool {
         self.caller.may_see(kind, name)
     }
 
     /// Returns the text to show for a `RedrivePolicy` or `RedriveAllowPolicy` of SQS or SNS, if it
     /// names a hidden queue.
-    #[must_use]
     pub fn redacted_redrive_policy(&self, text: &str) -> Option<String> {
         let mut fields: Map<String, Value> = serde_json::from_str(text).ok()?;
         let mut is_changed = false;
@@ -229,7 +227,6 @@ impl Session {
     }
 
     /// Returns AMQP arguments, or the policy in effect, with hidden destinations replaced.
-    #[must_use]
     pub fn redacted_arguments(
         &self,
         virtual_host: &str,
@@ -239,7 +236,6 @@ impl Session {
     }
 
     /// Returns the definition of a policy with hidden destinations replaced.
-    #[must_use]
     pub fn redacted_policy(
         &self,
         virtual_host: &str,

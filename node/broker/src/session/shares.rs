@@ -27,13 +27,11 @@ use crate::session::{Protocol, Session};
 
 impl Session {
     /// Returns the effective configs of a share group. Like metadata, this needs no permission.
-    #[must_use]
     pub fn share_settings(&self, group: &str) -> Settings {
         self.services.feeds.share_settings(group)
     }
 
     /// Returns the names of a share group's queues for a partition of a visible topic.
-    #[must_use]
     pub fn share_queues(&self, group: &str, topic: &str, partition: u32) -> Option<QueueNames> {
         let names =
             |catalog: &Catalog| Some(QueueNames::of(group, catalog.topic_named(topic)?, partition));
@@ -50,7 +48,6 @@ impl Session {
     }
 
     /// Creates the consumer with which a member of a share group leases records on this node.
-    #[must_use]
     pub fn share_consumer(&self, group: &str, member: &str) -> Arc<Consumer> {
         let client = &self.caller.client;
         let user = if let Principal::User(name) = client.principal() { Some(name) } else { None };

@@ -175,7 +175,6 @@ impl Session {
 
     /// Returns the name of the topic with this id, if the client may delete it. Kafka's `Delete` on
     /// the cluster allows that without the permission to describe the topic.
-    #[must_use]
     pub fn deletable_topic(&self, id: u64) -> Option<String> {
         let name = self.services.node.catalog.read(|catalog| {
             let topic = catalog.topic(TopicId(id));
@@ -230,7 +229,6 @@ impl Session {
     }
 
     /// Whether `topic` exists and its cleanup policy is `compact`. Does not check permissions.
-    #[must_use]
     pub fn is_compact_only(&self, topic: &str) -> bool {
         self.services.node.catalog.read(|catalog| {
             catalog
@@ -286,27 +284,23 @@ impl Session {
     }
 
     /// Returns the cluster id; `None` until the cluster is bootstrapped.
-    #[must_use]
     pub fn cluster_id(&self) -> Option<String> {
         self.services.topics.cluster_id()
     }
 
     /// Returns the id of the cluster in which the data was first written. It differs from this
     /// cluster's id after a restore from a backup.
-    #[must_use]
     pub fn origin_id(&self) -> Option<String> {
         self.services.node.catalog.read(|catalog| Some(catalog.cluster()?.origin_id().to_owned()))
     }
 
     /// Whether the data of every node is encrypted at rest.
-    #[must_use]
     pub fn is_encrypted_at_rest(&self) -> bool {
         self.services.node.catalog.read(|catalog| catalog.is_encrypted_at_rest())
     }
 
     /// Returns whether clients should be redirected to leaders or have their requests forwarded.
     /// Redirecting is possible only if each node has its own address.
-    #[must_use]
     pub fn routing(&self) -> Routing {
         match self.services.topics.has_distinct_addresses(|node| self.advertised(node)) {
             true => Routing::LeaderOnly,
@@ -323,13 +317,11 @@ impl Session {
     }
 
     /// Whether restored topics may have the ids of topics that were deleted before the restore.
-    #[must_use]
     pub fn has_reused_ids(&self) -> bool {
         self.services.node.catalog.has_reused_ids()
     }
 
     /// Returns the name of the topic with this id, without checking permissions.
-    #[must_use]
     pub fn topic_name(&self, id: u64) -> Option<String> {
         self.services.topics.name_of(id)
     }

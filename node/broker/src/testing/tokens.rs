@@ -24,7 +24,6 @@ pub const SECOND: &str = "eyJhbGciOiJFZERTQSJ9.\
 ///
 /// # Panics
 /// The file cannot be written.
-#[must_use]
 pub fn options(directory: &Path) -> access::Options {
     let file = directory.join("jwks");
     std::fs::write(&file, JWKS).expect("the directory is writable");

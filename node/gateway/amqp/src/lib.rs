@@ -52,7 +52,6 @@ pub struct Gateway {
 impl Gateway {
     /// Creates the gateway for a named listener, or for the default listener if `listener` is
     /// `None`.
-    #[must_use]
     pub fn new(
         broker: Broker,
         options: &Options,

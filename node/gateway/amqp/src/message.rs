@@ -101,7 +101,6 @@ pub fn publication(
 }
 
 /// Converts a native message to an AMQP delivery.
-#[must_use]
 pub fn delivery(message: &Message) -> Delivery {
     let outbound = OutboundMessage::from(message.clone());
     let view = outbound.view();

@@ -136,14 +136,12 @@ pub(crate) struct Registration {
 
 impl Registry {
     /// Returns all connections, sorted by name.
-    #[must_use]
     pub fn connections(&self) -> Vec<ConnectionInfo> {
         let entries: Vec<_> = lock(&self.entries).values().cloned().collect();
         entries.iter().map(|entry| lock(&entry.info).clone()).collect()
     }
 
     /// Returns the connections that consume from a queue, sorted by name.
-    #[must_use]
     pub fn consuming(&self, vhost: &str, queue: &str) -> Vec<ConnectionInfo> {
         let names: BTreeSet<String> = lock(&self.index)
             .range((vhost.to_owned(), queue.to_owned(), String::new())..)

@@ -29,7 +29,6 @@ impl KeyFetcher {
 
     /// Returns the task that keeps the keys current, and caches them in `dir`. It runs until it is
     /// dropped.
-    #[must_use]
     pub fn run(self, authenticator: Authenticator, dir: PathBuf) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let mut tasks: Vec<BoxFuture<'_, ()>> = Vec::new();

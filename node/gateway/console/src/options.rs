@@ -139,7 +139,6 @@ impl Options {
     }
 
     /// Returns `url` with a final slash, if it is set and valid.
-    #[must_use]
     pub fn public_url(&self) -> Option<Url> {
         let url = Url::parse(&format!("{}/", self.url.as_ref()?.trim_end_matches('/'))).ok()?;
         let path = url.path();
@@ -153,7 +152,6 @@ impl Options {
 }
 
 /// Parses a URL to which secrets may be sent: one with TLS, or on the loopback interface.
-#[must_use]
 pub fn secure_url(text: &str) -> Option<Url> {
     let url = Url::parse(text).ok()?;
     let host = url.host_str()?.trim_matches(['[', ']']);

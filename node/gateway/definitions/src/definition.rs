@@ -21,7 +21,6 @@ macro_rules! definitions {
 
         impl Definition {
             /// Returns the name of the kind.
-            #[must_use]
             pub fn kind(&self) -> &'static str {
                 match self { $(Self::$variant(_) => $name,)* }
             }
@@ -73,7 +72,6 @@ definitions! {
 
 impl Definition {
     /// Returns the form in which the API carries a definition.
-    #[must_use]
     pub fn to_json(&self) -> String {
         json!({ self.kind(): self }).to_string()
     }
@@ -87,7 +85,6 @@ impl Definition {
     }
 
     /// Returns a text that identifies the object, such as "queue jobs".
-    #[must_use]
     pub fn title(&self) -> String {
         format!("{} {}", self.kind(), self.object().identity())
     }

@@ -42,7 +42,6 @@ pub struct Owner {
 
 impl Owner {
     /// Returns the text that names the owner among the definitions of a plan.
-    #[must_use]
     pub fn to_json(&self) -> String {
         json!({ MEMBER: self }).to_string()
     }

@@ -27,7 +27,6 @@ const MESSAGE_CHARS_MAX: usize = 4_096;
 
 /// Returns the maximum total size of the definitions in a plan, for a process with this much
 /// memory.
-#[must_use]
 pub fn bytes_max(memory_bytes: usize) -> usize {
     (memory_bytes / 16).clamp(32 << 20, 64 << 20)
 }
@@ -66,7 +65,6 @@ pub struct Change {
 
 impl Change {
     /// Returns the text to pass to [`apply`](crate::apply).
-    #[must_use]
     pub fn to_json(&self) -> String {
         ownership::to_json(&self.definition, self.owner.as_ref())
     }

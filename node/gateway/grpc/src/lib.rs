@@ -113,7 +113,6 @@ impl Service {
 }
 
 /// Applies the HTTP/2 and TCP settings for client connections.
-#[must_use]
 pub fn configure(server: Server, options: &Options) -> Server {
     server
         .max_concurrent_streams(options.streams_max)

@@ -67,7 +67,6 @@ macro_rules! service {
 /// Returns all client services: `kontiki.v1`, health and reflection. `listener` is the name of an
 /// additional listener, or `None` for the node's default listener.
 // Not inlined, so that tonic's generic servers are compiled once instead of in each calling crate.
-#[must_use]
 pub fn routes(
     broker: Broker,
     options: &Options,
@@ -163,7 +162,6 @@ fn add_standard_services(
 }
 
 /// The services for other nodes.
-#[must_use]
 pub fn peer_routes(broker: &Broker) -> Routes {
     let lookup = |extensions: &http::Extensions| extensions.get::<PeerInfo>()?.shared(Arc::default);
     Routes::new(broker.relay(broker.raft_service(), lookup))

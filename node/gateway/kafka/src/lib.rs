@@ -87,7 +87,6 @@ pub struct Gateway {
 
 impl Gateway {
     /// Creates the state of the named `listener`, or of the node's default listener if `None`.
-    #[must_use]
     pub fn new(broker: Broker, options: &Options, listener: Option<&str>) -> Arc<Self> {
         let listener = Listener { protocol: Protocol::Kafka, name: listener.map(Arc::from) };
         let (options, cluster) = (Arc::new(options.clone()), OnceLock::new());

@@ -47,7 +47,6 @@ const REFUSED: [(&str, &str, &str); 3] = [
 
 /// Returns the services of a listener. `limits` are those of the native gRPC listener. `listener`
 /// is the name of an additional listener, or `None` for the node's default one.
-#[must_use]
 pub fn routes(
     broker: Broker,
     options: &Options,

@@ -18,7 +18,6 @@ pub struct Port {
 
 impl Port {
     /// Describes the listener of a protocol, such as `amqp`. The management API itself is `http`.
-    #[must_use]
     pub fn new(protocol: &str, acceptor: &Acceptor) -> Self {
         let tls = acceptor.tls();
         let protocol = match (protocol, &tls) {

@@ -103,7 +103,6 @@ pub(super) fn complete(mut response: Response<Bytes>) -> Response<UnsyncBoxBody<
 
 /// Returns a response body that counts against `memory`, unless it fits into the socket buffer. If
 /// the client leaves it unread while memory is low, the connection is closed.
-#[must_use]
 pub fn evictable(bytes: Vec<u8>, memory: &Arc<Memory>, peer: &Peer) -> Bytes {
     if bytes.len() <= BUFFERED_BYTES {
         return bytes.into();

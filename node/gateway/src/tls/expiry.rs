@@ -29,7 +29,6 @@ pub struct CertificateFile {
 impl CertificateFile {
     /// Parses the file that the setting or variable `setting` names. Skips keys and invalid
     /// certificates.
-    #[must_use]
     pub fn parse(setting: String, pem: &str) -> Self {
         let all =
             (1_u32..).zip(CertificateDer::pem_slice_iter(pem.as_bytes()).map_while(Result::ok));

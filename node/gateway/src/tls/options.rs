@@ -59,13 +59,11 @@ pub enum PlainText {
 
 impl TlsOptions {
     /// Whether a certificate is configured.
-    #[must_use]
     pub fn is_on(&self) -> bool {
         self.certificate_file.is_some()
     }
 
     /// Whether all connections must use TLS.
-    #[must_use]
     pub fn is_required(&self) -> bool {
         self.is_on() && self.plain_text == PlainText::Refused
     }

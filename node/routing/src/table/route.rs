@@ -103,7 +103,6 @@ impl Table {
     /// Returns the path of the message that was last routed with a [traced](RouteOutput::traced)
     /// `output`: one hop for each matching binding and key, and for each alternate exchange. The
     /// table must not have changed since.
-    #[must_use]
     pub fn hops(&self, output: &RouteOutput) -> Vec<Hop<'_>> {
         let name = |exchange: u32| &*self.exchanges.get(exchange).name;
         let mut hops = Vec::new();

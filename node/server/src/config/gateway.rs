@@ -75,25 +75,21 @@ pub static GATEWAYS: [Gateway; 6] = [
 
 impl Gateway {
     /// Returns the protocol's standard port.
-    #[must_use]
     pub fn default_port(&self, is_encrypted: bool) -> u16 {
         if is_encrypted { self.tls_port } else { self.port }
     }
 
     /// Whether the gateway's listen setting is `off`.
-    #[must_use]
     pub fn is_off(&self, node: &NodeOptions) -> bool {
         (self.setting)(node) == Some(OFF)
     }
 
     /// Returns the explicitly configured address, or `None` if the setting is unset or `off`.
-    #[must_use]
     pub fn explicit_address<'a>(&self, node: &'a NodeOptions) -> Option<&'a str> {
         (self.setting)(node).filter(|address| *address != OFF)
     }
 
     /// Returns the listen address, explicit or default, or `None` if the gateway is disabled.
-    #[must_use]
     pub fn address(&self, config: &Config) -> Option<String> {
         if (self.setting)(&config.node).is_some() {
             return self.explicit_address(&config.node).map(str::to_owned);

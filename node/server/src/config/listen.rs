@@ -60,7 +60,6 @@ pub enum ListenProtocol {
 
 impl ListenProtocol {
     /// Returns the protocol's name, as in the configuration.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Grpc => "grpc",
@@ -75,7 +74,6 @@ impl ListenProtocol {
 
     /// Returns the kind of TLS listener, which determines the ALPN protocols that it offers.
     /// HTTP/1.1 clients cannot connect to a listener that offers only HTTP/2.
-    #[must_use]
     pub fn purpose(self) -> ListenerKind {
         match self {
             Self::Grpc | Self::Kafka | Self::Amqp => ListenerKind::Clients,
@@ -87,7 +85,6 @@ impl ListenProtocol {
 
 impl ListenOptions {
     /// Returns the node's TLS options, with this listener's certificate and key if it has its own.
-    #[must_use]
     pub fn tls(&self, node: &TlsOptions) -> TlsOptions {
         let mut tls = node.clone();
         if self.certificate_file.is_some() {
@@ -98,7 +95,6 @@ impl ListenOptions {
     }
 
     /// Returns the address advertised to this listener's clients.
-    #[must_use]
     pub fn advertised(&self, node: &NodeOptions) -> String {
         self.advertise.clone().unwrap_or_else(|| node.routable_address(&self.address))
     }

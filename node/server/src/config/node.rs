@@ -148,26 +148,22 @@ impl NodeOptions {
     }
 
     /// Returns the address advertised to other nodes.
-    #[must_use]
     pub fn peer_address(&self) -> String {
         let own = self.initial_members.0.get(&self.id);
         self.peer_advertise.as_ref().or(own).unwrap_or(&self.peer_listen).clone()
     }
 
     /// Returns the address advertised to gRPC clients.
-    #[must_use]
     pub fn client_address(&self) -> String {
         self.client_advertise.clone().unwrap_or_else(|| self.routable_address(&self.client_listen))
     }
 
     /// Returns the address advertised to Kafka clients, given the Kafka listen address `listen`.
-    #[must_use]
     pub fn kafka_address(&self, listen: &str) -> String {
         self.kafka_advertise.clone().unwrap_or_else(|| self.gateway_address(listen))
     }
 
     /// Returns the address advertised to KurrentDB clients, given their listen address `listen`.
-    #[must_use]
     pub fn kurrentdb_address(&self, listen: &str) -> String {
         self.kurrentdb_advertise.clone().unwrap_or_else(|| self.gateway_address(listen))
     }

@@ -8,7 +8,6 @@ use super::Config;
 use super::descriptions::{SECTIONS, Section};
 
 /// Returns the configuration without the secrets in its URLs. All other secrets are in files.
-#[must_use]
 pub fn masked(config: &Config) -> Config {
     let mut value = Value::try_from(config).expect("the configuration serializes to TOML");
     mask("", &mut value);
@@ -32,7 +31,6 @@ fn mask(key: &str, value: &mut Value) {
 }
 
 /// Returns a valid configuration file with every setting, its value and its description.
-#[must_use]
 pub fn to_toml(config: &Config) -> String {
     let table =
         Value::Table(Table::try_from(config).expect("the configuration serializes to TOML"));

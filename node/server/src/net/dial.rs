@@ -30,7 +30,6 @@ pub struct PeerDialer {
 
 impl PeerDialer {
     /// Creates a dialer whose connections use the TLS settings and peer secret in `guard`.
-    #[must_use]
     pub fn new(options: DialOptions, guard: ListenerSecurity) -> Self {
         Self { options, guard, channels: Mutex::default(), proxies: BTreeMap::new() }
     }

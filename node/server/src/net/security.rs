@@ -45,7 +45,6 @@ impl TransportSecurity {
     }
 
     /// Returns the security settings for the built-in listeners and for outgoing peer connections.
-    #[must_use]
     pub fn default_guard(&self, purpose: ListenerKind) -> ListenerSecurity {
         ListenerSecurity {
             tls: self.tls.clone().map(|tls| (tls, purpose)),
@@ -54,7 +53,6 @@ impl TransportSecurity {
     }
 
     /// Returns the security settings for an additional client listener with the given TLS options.
-    #[must_use]
     pub fn listener_guard(&self, options: &TlsOptions, purpose: ListenerKind) -> ListenerSecurity {
         let other = self.listener_tls.iter().find(|(known, _)| known == options);
         match other {

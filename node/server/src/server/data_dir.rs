@@ -86,13 +86,11 @@ impl DataDir {
     }
 
     /// Returns the directory of the key-value store.
-    #[must_use]
     pub fn rows(&self) -> PathBuf {
         self.path.join(ROWS_DIR)
     }
 
     /// Returns the directory of the payload segments.
-    #[must_use]
     pub fn segments(&self) -> PathBuf {
         self.path.join(SEGMENTS_DIR)
     }

@@ -24,7 +24,6 @@ pub fn apply_defaults(config: &mut Config) {
 }
 
 /// Returns the bytes that this process can allocate: its memory limit, or a lower `ulimit`.
-#[must_use]
 pub fn usable_memory() -> usize {
     let limits = [Resource::Data, Resource::As].map(|it| getrlimit(it).current);
     let bytes = limits.into_iter().flatten().fold(detect(Path::new("/")), u64::min);

@@ -20,7 +20,6 @@ static PANICS: AtomicU64 = AtomicU64::new(0);
 static UNDERFLOWS: AtomicU64 = AtomicU64::new(0);
 
 /// Returns the number of panics since the process started.
-#[must_use]
 pub fn panics() -> u64 {
     PANICS.load(Ordering::Relaxed)
 }
@@ -78,7 +77,6 @@ impl Telemetry {
     }
 
     /// Returns the certificates that the trace exporter uses.
-    #[must_use]
     pub fn certificates(&self) -> &[CertificateFile] {
         self.traces.as_ref().map(|traces| traces.certificates.as_slice()).unwrap_or_default()
     }

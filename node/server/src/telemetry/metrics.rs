@@ -51,7 +51,6 @@ impl Metrics {
     }
 
     /// Encodes all metrics in the Prometheus text format.
-    #[must_use]
     pub fn render(&self) -> String {
         let mut page = String::new();
         let registry = self.0.lock().unwrap_or_else(PoisonError::into_inner);

@@ -104,7 +104,6 @@ impl Traces {
     }
 
     /// Whether the sampler can select any span.
-    #[must_use]
     pub fn can_sample(&self) -> bool {
         self.sampling.is_parent_based || self.sampling.ratio > 0.0
     }

@@ -124,7 +124,6 @@ pub(crate) fn check_user(name: &str) -> Result<(), Error> {
 }
 
 /// Formats an ACL for the audit log, such as `acl deny User:ann Read topic prefixed "orders."`.
-#[must_use]
 pub fn format_acl(acl: &Acl) -> String {
     let decision = if acl.allow { "allow" } else { "deny" };
     let subject = match &acl.subject {

@@ -208,7 +208,6 @@ impl Authenticator {
     }
 
     /// Returns the allow rules and ACLs that name `user`.
-    #[must_use]
     pub fn allow_rules(&self, user: &str) -> Vec<Arc<RuleRow>> {
         let access = self.access();
         let rules = access.rules_of(RuleSubject::User(user.to_owned()));
@@ -318,7 +317,6 @@ impl Authenticator {
 
     /// Returns up to `limit` users whose names sort after `after`, and whether more follow. Each
     /// has an origin.
-    #[must_use]
     pub fn users(&self, after: &str, limit: usize) -> (Vec<Arc<User>>, bool) {
         self.node().catalog.read(|catalog| {
             let mut rest = catalog.access().users_after(after);
@@ -328,14 +326,12 @@ impl Authenticator {
     }
 
     /// Returns the custom roles, sorted by name.
-    #[must_use]
     pub fn roles(&self) -> Vec<Role> {
         self.access().roles().cloned().collect()
     }
 
     /// Returns all rules, sorted by number. A Kafka ACL appears as one or more rules with its
     /// number.
-    #[must_use]
     pub fn rules(&self) -> Vec<Arc<RuleRow>> {
         let mut listed = Vec::new();
         for row in self.access().rules() {
@@ -351,7 +347,6 @@ impl Authenticator {
     }
 
     /// Formats the rule or Kafka ACL with this number for the audit log, if it exists.
-    #[must_use]
     pub fn format_stored_rule(&self, number: u64) -> Option<String> {
         let access = self.access();
         let row = access.rules().find(|row| row.number == number)?;

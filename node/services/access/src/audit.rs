@@ -50,7 +50,6 @@ pub struct AuditEvent<'a> {
 impl Authenticator {
     /// Whether administrative changes are written to the audit log. They are if authentication is
     /// enabled or an audit file is configured.
-    #[must_use]
     pub fn is_audited(&self) -> bool {
         self.is_enabled() || self.options().audit_file.is_some()
     }

@@ -165,7 +165,6 @@ impl Authenticator {
     }
 
     /// Whether clients must authenticate (`access.enabled`).
-    #[must_use]
     pub fn is_enabled(&self) -> bool {
         self.0.options.enabled
     }
@@ -263,7 +262,6 @@ impl Authenticator {
     }
 
     /// Whether `token` is in `access.metrics_token_file`.
-    #[must_use]
     pub fn is_metrics_token(&self, token: &str) -> bool {
         self.secrets().is_metrics_token(token)
     }
@@ -307,7 +305,6 @@ impl Authenticator {
 
     /// The fast path of [`Authenticator::authenticate`]: succeeds only if authentication is
     /// disabled, the client has a verified certificate, or its login is cached.
-    #[must_use]
     pub fn authenticate_cached(
         &self,
         credentials: Credentials<'_>,
@@ -338,7 +335,6 @@ impl Authenticator {
     }
 
     /// Returns a counter that increases on every change to users, roles, rules or credential files.
-    #[must_use]
     pub fn epoch(&self) -> u64 {
         *self.0.epoch.borrow()
     }

@@ -28,7 +28,6 @@ pub enum Principal {
 
 impl Principal {
     /// Returns the name used in logs and errors.
-    #[must_use]
     pub fn name(&self) -> &str {
         match self {
             Self::Anonymous => "anonymous",
@@ -77,7 +76,6 @@ impl fmt::Debug for Client {
 
 impl Client {
     /// Returns an anonymous client with all permissions, for use when authentication is disabled.
-    #[must_use]
     pub fn anonymous() -> Self {
         let identity = Identity {
             principal: Principal::Anonymous,
@@ -91,45 +89,38 @@ impl Client {
     }
 
     /// Returns the client's principal.
-    #[must_use]
     pub fn principal(&self) -> &Principal {
         &self.identity.principal
     }
 
     /// Returns the client's effective roles.
-    #[must_use]
     pub fn roles(&self) -> &[String] {
         &self.identity.roles
     }
 
     /// Returns the roles that are shown to the client: all but the marker of a certificate.
-    #[must_use]
     pub fn listed_roles(&self) -> Vec<String> {
         self.roles().iter().filter(|role| *role != CERTIFICATE).cloned().collect()
     }
 
     /// Returns the name of the user whose rights the client has. `None` for a token or certificate
     /// that only has the name of a user, and is somebody else.
-    #[must_use]
     pub fn user(&self) -> Option<&str> {
         (!roles::has(self.roles(), OTHER_USER)).then(|| self.principal().name())
     }
 
     /// Returns the name with which a client that logged in as `name` may sign its messages. It is
     /// another one if the client is not that [`user`](Self::user).
-    #[must_use]
     pub fn user_id(&self, name: &str) -> String {
         self.user().map_or_else(|| format!("{OTHER_USER} {name}"), |_| name.to_owned())
     }
 
     /// Whether a denial for `user` applies to the client.
-    #[must_use]
     pub fn is_named(&self, user: &str) -> bool {
         roles::is_named(self.principal().name(), self.roles(), user)
     }
 
     /// Returns the stored rules and ACLs that apply to the client, sorted by number.
-    #[must_use]
     pub fn rules(&self) -> Vec<Arc<RuleRow>> {
         let access = self.auth.as_ref().map(Authenticator::access).unwrap_or_default();
         let applies = |rule| applies_to(rule, self.principal().name(), self.roles());
@@ -142,7 +133,6 @@ impl Client {
     /// A token's roles grant the owner nothing, because the cluster would not learn that the
     /// provider has withdrawn them. The exception is an administrator, who could also create a feed
     /// without an owner.
-    #[must_use]
     pub fn feed_owner(&self) -> Option<FeedOwner> {
         let Identity { principal, created_ms, kind, roles, .. } = &*self.identity;
         let mut own = match kind {
@@ -166,25 +156,21 @@ impl Client {
     }
 
     /// Returns the principal's quota usage on this node, or `None` if it is unlimited.
-    #[must_use]
     pub fn usage(&self) -> Option<&Arc<Usage>> {
         self.identity.usage.as_ref()
     }
 
     /// Returns the client's IP address, if known.
-    #[must_use]
     pub fn from(&self) -> Option<IpAddr> {
         self.from
     }
 
     /// Whether the client is authorized for every operation.
-    #[must_use]
     pub fn may_do_everything(&self) -> bool {
         self.identity.grants.is_everything()
     }
 
     /// Whether the client has `right` on the named resource.
-    #[must_use]
     pub fn allowed(&self, right: Right, kind: Kind, name: &str) -> bool {
         self.identity.grants.allow(right, kind, name)
     }
@@ -200,13 +186,11 @@ impl Client {
 
     /// Whether the client has `right` on the configs of a resource. Rules do not distinguish them
     /// from the resource, but Kafka's ACLs do.
-    #[must_use]
     pub fn allowed_on_configs(&self, right: Right, kind: Kind, name: &str) -> bool {
         self.identity.grants.on_configs().allow(right, kind, name)
     }
 
     /// Whether the client has Kafka ACLs, and may not describe the configs of a resource.
-    #[must_use]
     pub fn acls_hide_configs(&self, kind: Kind, name: &str) -> bool {
         self.identity.grants.has_acls() && !self.allowed_on_configs(Right::Describe, kind, name)
     }
@@ -311,7 +295,6 @@ impl Client {
     }
 
     /// Whether the client logged in with the password of a cluster user.
-    #[must_use]
     pub fn used_password(&self) -> bool {
         matches!(self.credential(), Some(Credential::Password { .. }))
     }
@@ -349,7 +332,6 @@ impl Client {
 
     /// Whether the client's login is still valid and its permissions are unchanged. The check is
     /// cheap unless users, roles or access rules have changed.
-    #[must_use]
     pub fn is_current(&self) -> bool {
         self.auth.as_ref().is_none_or(|auth| auth.is_current(self))
     }

@@ -54,13 +54,11 @@ pub struct Decision {
 
 impl Authenticator {
     /// Returns the names in this node's administrator file, sorted.
-    #[must_use]
     pub fn file_administrators(&self) -> Vec<String> {
         self.secrets().administrator_names().cloned().collect()
     }
 
     /// Returns what the cluster stores about a name, which need not be a stored user.
-    #[must_use]
     pub fn user_access(&self, name: &str) -> UserAccess {
         let (access, is_file_administrator) =
             (self.access(), self.secrets().is_administrator(name));
@@ -77,7 +75,6 @@ impl Authenticator {
     }
 
     /// Returns what this node would decide for a client, and why.
-    #[must_use]
     pub fn explain(&self, question: &Question<'_>) -> Decision {
         let login = question.login.clone().unwrap_or_else(|| self.usual_login(question.user));
         // Users are listed as `CN=NAME`, but their certificates have only NAME.

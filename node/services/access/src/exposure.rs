@@ -52,7 +52,6 @@ pub struct Opening {
 
 impl Exposure {
     /// Describes a catalog.
-    #[must_use]
     pub fn of(catalog: &Catalog) -> Self {
         let named = |kind| move |name: &str| (kind, Arc::from(name));
         let stored = catalog.active_topics().filter_map(|row| stored(catalog, &row.name));
@@ -72,7 +71,6 @@ impl Exposure {
 
     /// Returns the rights that `later` adds, each with those who get it, and whether that list is
     /// complete.
-    #[must_use]
     pub fn opened_in(&self, later: &Self) -> (BTreeMap<Opening, Vec<Arc<RuleSubject>>>, bool) {
         let remaining: Vec<&Object> = self.objects.intersection(&later.objects).collect();
         let mut routes: Vec<_> = later.routes.difference(&self.routes).collect();

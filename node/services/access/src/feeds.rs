@@ -8,7 +8,6 @@ use crate::grants::Grants;
 use crate::roles::{self, CERTIFICATE, LoginKind};
 
 /// Whether the owner of a feed may read a topic.
-#[must_use]
 pub fn feed_may_read(access: &Access, owner: &FeedOwner, topic: &str) -> bool {
     feed_topics(access, owner)(topic)
 }
@@ -20,7 +19,6 @@ pub fn feed_topics(access: &Access, owner: &FeedOwner) -> impl Fn(&str) -> bool 
 }
 
 /// Whether the owner of a feed exists and can log in. Otherwise the feed copies nothing.
-#[must_use]
 pub fn is_feed_owner_active(access: &Access, owner: &FeedOwner) -> bool {
     owner_roles(access, owner).is_some()
 }

@@ -45,21 +45,18 @@ impl Masks {
 }
 
 /// Returns a filter for the topics that a user with these roles may read.
-#[must_use]
 pub fn readable_topics(access: &Access, user: &str, roles: &[String]) -> NameFilter {
     let grants = Grants::of(access, user, roles);
     NameFilter::matching(move |topic| grants.allow(Right::Read, Kind::Topic, topic))
 }
 
 /// Returns a filter for the schema subjects that a user with these roles may read.
-#[must_use]
 pub fn readable_subjects(access: &Access, user: &str, roles: &[String]) -> NameFilter {
     let grants = Grants::of(access, user, roles);
     NameFilter::matching(move |subject| grants.allow(Right::Read, Kind::Subject, subject))
 }
 
 /// Whether the denials for `role` apply to a client with these roles.
-#[must_use]
 pub fn may_have_role(roles: &[String], role: &str) -> bool {
     let matches = |own: &String| own == role || own.strip_prefix(DENY_ONLY) == Some(role);
     roles.iter().any(|own| matches(own) || own == UNKNOWN_ROLES)

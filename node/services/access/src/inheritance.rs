@@ -88,7 +88,6 @@ pub fn check_feed_owner(catalog: &Catalog, name: &str, owner: &FeedOwner) -> Res
 }
 
 /// Returns the queues and streams that lose an inherited denial if the feed `name` is deleted.
-#[must_use]
 pub fn protected_only_by_feed(catalog: &Catalog, name: &str) -> Vec<(Kind, String)> {
     let (own, others): (Vec<_>, Vec<_>) =
         restricted_feeds(catalog).into_iter().partition(|feed| feed.name == name);

@@ -71,7 +71,6 @@ impl SaltedPassword {
 
 impl Authenticator {
     /// Returns all ACLs, including the rules that ACLs can express, sorted by resource.
-    #[must_use]
     pub fn acls(&self) -> BTreeSet<Acl> {
         self.access().rules().flat_map(|row| row.acls()).collect()
     }
@@ -137,7 +136,6 @@ impl Authenticator {
     }
 
     /// Returns the users that have SCRAM credentials, sorted by name.
-    #[must_use]
     pub fn scram_users(&self) -> Vec<ScramUser> {
         let access = self.access();
         let users = access.users_after("").filter_map(|user| {
@@ -176,7 +174,6 @@ impl Authenticator {
     }
 
     /// Returns all client quotas.
-    #[must_use]
     pub fn client_quotas(&self) -> Vec<Arc<ClientQuota>> {
         self.access().client_quotas().values().cloned().collect()
     }
@@ -208,7 +205,6 @@ impl Authenticator {
     }
 
     /// Returns the rate limit that client quotas impose on a Kafka client, if any.
-    #[must_use]
     pub fn rate_limit(
         &self,
         client: &Client,

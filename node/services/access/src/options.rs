@@ -99,7 +99,6 @@ pub enum Audiences {
 
 impl Audiences {
     /// Returns the audiences as a list.
-    #[must_use]
     pub fn as_slice(&self) -> &[String] {
         match self {
             Self::One(audience) => std::slice::from_ref(audience),
@@ -143,7 +142,6 @@ pub struct IssuerOptions {
 
 impl IssuerOptions {
     /// Returns the first URL that a request for keys goes to; `None` if the keys are in a file.
-    #[must_use]
     pub fn key_source(&self) -> Option<&str> {
         self.jwks_uri.as_deref().or(self.issuer.as_deref()).filter(|_| self.jwks_file.is_none())
     }
@@ -156,7 +154,6 @@ pub const BYTES_PER_S_MIN: u64 = 64 << 10;
 impl Options {
     /// Returns the issuers whose tokens are accepted, by name. The first has an empty name if the
     /// `token_` settings describe one.
-    #[must_use]
     pub fn all_issuers(&self) -> BTreeMap<String, IssuerOptions> {
         let mut roles_claims = vec![self.token_roles_claim.clone()];
         roles_claims.extend_from_slice(&self.token_additional_roles_claims);

@@ -40,13 +40,11 @@ pub(crate) fn new(text: &str, iterations: u32) -> Password {
 }
 
 /// Hashes a password in RabbitMQ's default format, with a new salt.
-#[must_use]
 pub fn rabbitmq_hash(text: &str) -> String {
     hash_as(ImportedHash { salt: super::authenticator::random(), sha512: false, md5: None }, text)
 }
 
 /// Whether the RabbitMQ password hash `hash` matches the password `text`.
-#[must_use]
 pub fn is_rabbitmq_hash_of(hash: &str, text: &str) -> bool {
     parse_imported(hash)
         .is_some_and(|format| constant_time_eq(hash_as(format, text).as_bytes(), hash.as_bytes()))
@@ -65,7 +63,6 @@ fn hash_as(ImportedHash { salt, sha512, md5: is_md5 }: ImportedHash, text: &str)
 
 /// Extracts the salt and algorithm of a RabbitMQ password hash. The length determines the
 /// algorithm.
-#[must_use]
 pub fn parse_imported(hash: &str) -> Option<ImportedHash> {
     let bytes = STANDARD.decode(hash).ok()?;
     let (salt, digest) = bytes.split_first_chunk()?;

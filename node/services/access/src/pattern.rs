@@ -49,7 +49,6 @@ impl Pattern {
 
     /// Whether the pattern matches `name`. A match that exceeds the backtracking limit fails, as in
     /// RabbitMQ. That limit counts steps, so all nodes get the same result.
-    #[must_use]
     pub fn matches(&self, name: &str) -> bool {
         match &self.matcher {
             Matcher::Exact(exact) => exact == name,
@@ -63,7 +62,6 @@ impl Pattern {
     }
 
     /// Whether the pattern uses syntax that cannot be matched in linear time.
-    #[must_use]
     pub fn needs_backtracking(&self) -> bool {
         matches!(self.matcher, Matcher::Backtracking(_))
     }

@@ -48,38 +48,32 @@ impl Permission {
 
 impl Client {
     /// Whether the client has a cluster-wide right.
-    #[must_use]
     pub fn allowed_on(&self, right: Right, scope: Scope) -> bool {
         self.allowed(right, scope.kind(), "")
     }
 
     /// Whether a rule explicitly denies `right`, as opposed to no rule granting it.
-    #[must_use]
     pub fn is_denied(&self, right: Right, kind: Kind, name: &str) -> bool {
         self.identity.grants.is_denied(right, kind, name)
     }
 
     /// Whether a rule or policy denies `right` on any name in `host`, or anywhere if `None`.
-    #[must_use]
     pub fn is_denied_any(&self, right: Right, kind: Kind, host: Option<&str>) -> bool {
         self.identity.grants.is_denied_any(right, kind, host)
             || self.is_denied_any_by_policy(right, kind, host)
     }
 
     /// Whether the policy of an SQS queue or SNS topic denies `right` on it.
-    #[must_use]
     pub fn is_denied_by_policy(&self, right: Right, kind: Kind, name: &str) -> bool {
         self.identity.grants.denied_by_policy(kind, name).has(right)
     }
 
     /// Like [`is_denied_any`](Self::is_denied_any), for the policies of SQS and SNS alone.
-    #[must_use]
     pub fn is_denied_any_by_policy(&self, right: Right, kind: Kind, host: Option<&str>) -> bool {
         self.identity.grants.policy_denials.as_ref().is_some_and(|it| it.has_any(right, kind, host))
     }
 
     /// Returns the user that only the client's certificate reaches, if it logged in with one.
-    #[must_use]
     pub fn certificate_user(&self) -> Option<String> {
         roles::has(self.roles(), CERTIFICATE).then(|| certificate_user(self.principal().name()))
     }
@@ -94,26 +88,22 @@ impl Client {
     }
 
     /// Whether a rule grants `right` on some name, or a permission might. Deny rules may apply.
-    #[must_use]
     pub fn is_granted_any(&self, right: Right, kind: Kind) -> bool {
         self.identity.grants.is_granted_any(right, kind)
     }
 
     /// Whether a single rule grants `right` on all names in `host`. Deny rules may still apply.
-    #[must_use]
     pub fn is_granted_all(&self, right: Right, kind: Kind, host: &str) -> bool {
         self.identity.grants.is_granted_all(right, kind, host)
     }
 
     /// Whether a permission or a rule grants the client any right in a virtual host.
-    #[must_use]
     pub fn may_access_host(&self, host: &str) -> bool {
         self.identity.grants.may_access_host(host)
     }
 
     /// Whether the client may publish to every queue of a virtual host through its default
     /// exchange, unless a policy denies it.
-    #[must_use]
     pub fn may_use_default_exchange(&self, host: &str) -> bool {
         self.identity.grants.may_use_default_exchange(host)
     }

@@ -25,7 +25,6 @@ pub struct RateLimit {
 
 impl RateLimit {
     /// Returns the limit in bytes per second.
-    #[must_use]
     pub fn bytes_per_s(&self) -> u64 {
         self.bytes_per_s
     }

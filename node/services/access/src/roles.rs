@@ -37,7 +37,6 @@ pub(crate) fn certificate_user(name: &str) -> String {
 
 /// Whether `user` is some [`certificate_user`]. A longer distinguished name is not, because some
 /// providers use those as the names in tokens.
-#[must_use]
 pub fn is_certificate_user(user: &str) -> bool {
     user.strip_prefix(COMMON_NAME).is_some_and(|name| !name.replace("\\,", "").contains(','))
 }

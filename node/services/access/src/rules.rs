@@ -45,7 +45,6 @@ pub(crate) fn check_spaces(field: &str, name: &str) -> Result<(), Error> {
 }
 
 /// Returns a warning if a valid rule probably does not mean what its author intends.
-#[must_use]
 pub fn rule_warning(rule: &Rule) -> Option<String> {
     let RuleSubject::User(name) = &rule.subject else { return None };
     name.eq_ignore_ascii_case("everybody").then(|| {
@@ -64,7 +63,6 @@ pub(crate) fn log_warning(rule: &Rule) {
 }
 
 /// Formats a rule in command-line syntax, such as `deny role:crew read,write topic orders.*`.
-#[must_use]
 pub fn format_rule(rule: &Rule) -> String {
     let decision = if rule.allow { "allow" } else { "deny" };
     let subject = match &rule.subject {

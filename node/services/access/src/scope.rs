@@ -17,7 +17,6 @@ impl Scope {
 
     /// Returns the cluster-wide permission that a rule's resource kind stands for, or `None` for
     /// kinds such as topics and queues.
-    #[must_use]
     pub fn of(kind: Kind) -> Option<Self> {
         match kind {
             Kind::Cluster => Some(Self::Cluster),
@@ -33,7 +32,6 @@ impl Scope {
     }
 
     /// Returns the resource kind that access rules use for this cluster-wide permission.
-    #[must_use]
     pub fn kind(self) -> Kind {
         match self {
             Self::Cluster => Kind::Cluster,

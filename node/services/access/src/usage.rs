@@ -78,7 +78,6 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl Usage {
     /// Creates a tracker with no usage and full buckets.
-    #[must_use]
     pub fn new(name: Arc<str>, quota: Quota) -> Self {
         let requests = Mutex::new(TokenBucket::full(quota.requests_per_s.into()));
         let bytes = Mutex::new(TokenBucket::full(quota.bytes_per_s as f64));
@@ -86,13 +85,11 @@ impl Usage {
     }
 
     /// Returns the user's name.
-    #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
     /// Returns the number of open connections, and their quota; 0 if it is unlimited.
-    #[must_use]
     pub fn connections(&self) -> (u64, u64) {
         (self.connections.load(Ordering::Relaxed).into(), lock(&self.quota).connections.into())
     }
@@ -148,7 +145,6 @@ impl Usage {
 
     /// Counts a request that is served even above the quota. Returns how long to throttle the
     /// client.
-    #[must_use]
     pub fn charge_request(&self) -> Duration {
         let rate = f64::from(lock(&self.quota).requests_per_s);
         if rate == 0.0 {

@@ -44,7 +44,6 @@ pub struct Backups {
 
 impl Backups {
     /// Creates the service.
-    #[must_use]
     pub fn new(node: &Arc<Node>) -> Self {
         Self { node: Arc::clone(node), copies: Arc::new(Copies::new(node)) }
     }

@@ -46,13 +46,11 @@ pub struct NodeDescription {
 
 impl NodeDescription {
     /// Whether the node has been removed from the cluster.
-    #[must_use]
     pub fn is_removed(&self) -> bool {
         self.state == NodeState::Removed
     }
 
     /// Whether the node is being removed.
-    #[must_use]
     pub fn is_leaving(&self) -> bool {
         self.state == NodeState::Draining
     }
@@ -195,7 +193,6 @@ impl ClusterDescription {
     /// Whether every shard is known to commit writes and to be fully replicated, all links work,
     /// only routine moves are running, no record batch is lost, and all nodes accept the tokens of
     /// the same issuers.
-    #[must_use]
     pub fn is_healthy(&self) -> bool {
         let mut kinds = self.problems.iter().map(|problem| problem.kind);
         let is_healthy = |shard: &ShardDescription| {
@@ -228,7 +225,6 @@ impl ClusterDescription {
 
 impl ShardDescription {
     /// Whether the shard has a leader, is fully replicated, and is not being moved.
-    #[must_use]
     pub fn is_healthy(&self) -> bool {
         self.is_fully_replicated() && self.moving.is_empty()
     }
@@ -240,13 +236,11 @@ impl ShardDescription {
 
     /// Whether Kafka's tools see a reassignment. They refuse to start one while another is running,
     /// so the autopilot's moves do not count.
-    #[must_use]
     pub fn is_reassigning(&self) -> bool {
         !self.moving.is_empty() && !self.is_moved_automatically
     }
 
     /// Whether so many replicas have halted that the others cannot form a quorum.
-    #[must_use]
     pub fn is_halted(&self) -> bool {
         let halted = self.replicas.iter().filter(|one| one.state == ReplicaState::Halted).count();
         halted > 0 && halted * 2 >= self.replicas.len()

@@ -137,7 +137,6 @@ impl Cluster {
 
     /// Returns the cluster's state as of the last health check, about a second ago. It is cached,
     /// so frequent calls are cheap.
-    #[must_use]
     pub fn latest(&self) -> Arc<ClusterDescription> {
         Arc::clone(&self.0.health.latest().description)
     }

@@ -388,13 +388,11 @@ impl Cluster {
     }
 
     /// The id of the cluster, once the node belongs to one.
-    #[must_use]
     pub fn cluster_id(&self) -> Option<String> {
         self.lock_identity().membership.as_ref().map(|membership| membership.cluster_id.clone())
     }
 
     /// The id of the node's data directory.
-    #[must_use]
     pub fn disk(&self) -> DiskId {
         self.lock_identity().disk
     }
@@ -405,7 +403,6 @@ impl Cluster {
     }
 
     /// Returns the collector of the cluster health metrics.
-    #[must_use]
     pub fn metrics(&self) -> HealthMetrics {
         HealthMetrics(self.clone())
     }

@@ -38,7 +38,6 @@ impl Cluster {
     }
 
     /// Whether this node has been removed from its cluster and not invited again.
-    #[must_use]
     pub fn is_removed(&self) -> bool {
         self.member_state() == MemberState::Removed
     }

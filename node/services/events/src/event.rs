@@ -85,13 +85,11 @@ pub struct Event {
 }
 
 /// Whether an event changes or deletes a stream.
-#[must_use]
 pub fn is_system(stream: &[u8], event_type: &[u8]) -> bool {
     stream.starts_with(METADATA_PREFIX.as_bytes()) || event_type == TOMBSTONE_TYPE.as_bytes()
 }
 
 /// Whether an event is exempt from `schema_subject`, because its data is not the application's.
-#[must_use]
 pub fn is_schema_exempt(stream: &[u8], event_type: &[u8], data: &[u8]) -> bool {
     match str::from_utf8(event_type) {
         Ok(METADATA_TYPE) => stream.starts_with(METADATA_PREFIX.as_bytes()),
@@ -103,7 +101,6 @@ pub fn is_schema_exempt(stream: &[u8], event_type: &[u8], data: &[u8]) -> bool {
 }
 
 /// Returns the revision and the stream that a link's data names, as `revision@stream`.
-#[must_use]
 pub fn link_target(data: &[u8]) -> Option<(u64, &str)> {
     let (revision, stream) = str::from_utf8(data).ok()?.split_once('@')?;
     let own = stream.strip_prefix(METADATA_PREFIX).unwrap_or(stream);
@@ -118,7 +115,6 @@ pub fn type_of<'a>(headers: impl IntoIterator<Item = (&'a [u8], Option<&'a [u8]>
 
 impl NewEvent {
     /// Returns the key of the event's id in the index.
-    #[must_use]
     pub fn id_digest(&self) -> IdDigest {
         let hasher = Sha256::new().chain_update(&self.stream).chain_update([0]);
         let digest = hasher.chain_update(&self.id).finalize();
@@ -132,7 +128,6 @@ impl NewEvent {
     }
 
     /// Returns an upper bound on the size of the event's record.
-    #[must_use]
     pub fn record_bytes(&self) -> usize {
         // The lengths and numbers of a record, and those of a header.
         const RECORD: usize = 32;
@@ -196,7 +191,6 @@ impl NewEvent {
 
 impl Event {
     /// Decodes a record of an event store.
-    #[must_use]
     pub fn from_record(record: Record) -> Self {
         let position = record.offset.cast_unsigned() + 1;
         let headers = record.headers.iter().map(|header| (header.name, header.value));
@@ -206,7 +200,6 @@ impl Event {
 
     /// Decodes the key, value and headers of a record, or of a message that was copied from one.
     /// The position and time are 0, and the content type is never empty.
-    #[must_use]
     pub fn from_parts(
         key: Option<&[u8]>,
         value: Option<Bytes>,

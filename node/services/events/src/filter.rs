@@ -41,7 +41,6 @@ impl CompiledFilter {
     }
 
     /// Whether the filter selects the events with this stream and type.
-    #[must_use]
     pub fn matches(&self, stream: &[u8], event_type: &[u8]) -> bool {
         (self.include_system || !is_system(stream, event_type))
             && self.stream.matches(stream)

@@ -60,7 +60,6 @@ pub struct Events {
 
 impl Events {
     /// Creates the event service of a node.
-    #[must_use]
     pub fn new(node: &Arc<Node>, topics: &Arc<Topics>) -> Arc<Self> {
         Arc::new(Self {
             node: Arc::clone(node),
@@ -80,7 +79,6 @@ impl Events {
     }
 
     /// Returns a lower bound for the streams whose `$acl` restricts reads, in the led stores.
-    #[must_use]
     pub fn unenforced_rules(&self) -> usize {
         self.unenforced_rules.load(Ordering::Relaxed)
     }

@@ -45,7 +45,6 @@ pub struct Lookups {
 
 impl Lookups {
     /// Creates the service.
-    #[must_use]
     pub fn new(node: &Arc<Node>, groups: &Arc<Groups>) -> Arc<Self> {
         let metrics = Metrics::default();
         let indexers = Indexers::new(node, &metrics);

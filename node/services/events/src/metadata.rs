@@ -107,14 +107,12 @@ fn lists(rule: Option<&Value>, names: &[String]) -> bool {
 
 /// Whether the value of `$acl` excludes any user from reading events or metadata. A value that is
 /// not an object names rules that are stored elsewhere, and so may.
-#[must_use]
 pub fn restricts_reads(rules: &Value) -> bool {
     let is_open = |rule| lists(rules.get(rule), &[]);
     !(rules.is_null() || rules.is_object() && ["$r", "$mr"].into_iter().all(is_open))
 }
 
 /// Returns the limits that the data of a metadata event sets; none if it is invalid.
-#[must_use]
 pub fn limits_in(data: &[u8]) -> LimitChanges {
     let metadata = Metadata::parse(data).unwrap_or_default();
     let get = |name| Some(metadata.get(name)).filter(|value| *value > 0);

@@ -51,7 +51,6 @@ pub struct Writer {
 
 impl Writer {
     /// Describes a user with these roles.
-    #[must_use]
     pub fn new(user: &str, roles: &[String]) -> Self {
         let names = std::iter::once(user.to_owned()).chain(roles.iter().cloned()).collect();
         Self { names, is_deleting: false }
@@ -312,7 +311,6 @@ pub struct Polled {
 
 impl Polled {
     /// Whether the source is a tombstoned stream, and the subscription has had all its events.
-    #[must_use]
     pub fn has_ended(&self) -> bool {
         let is_tombstoned = self.stream.is_some_and(|row| row.status == StreamStatus::Tombstoned);
         is_tombstoned && self.is_caught_up && self.events.is_empty() && self.removed.is_empty()

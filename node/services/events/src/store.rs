@@ -13,7 +13,6 @@ pub const DEFAULT_STORE: &str = "_events";
 const KURRENT_BYTES_MAX: usize = 16 << 20;
 
 /// Returns the topic of the store that a request names.
-#[must_use]
 pub fn store_name(store: &str) -> &str {
     if store.is_empty() { DEFAULT_STORE } else { store }
 }

@@ -15,7 +15,6 @@ pub(crate) fn may_have_context(metadata: &[u8]) -> bool {
 }
 
 /// Returns the trace context in an event's metadata, if it has a valid one.
-#[must_use]
 pub fn context(metadata: &[u8]) -> Option<TraceContext> {
     if !may_have_context(metadata) {
         return None;

@@ -76,14 +76,12 @@ peer_requests! {
 
 impl EventKey {
     /// Returns the key of an event that was read or copied from the store.
-    #[must_use]
     pub fn of(event: &Event) -> Self {
         let copy = Some((event.position, event.time_ms));
         Self { stream: event.content.stream.clone(), revision: event.revision, copy }
     }
 
     /// Returns the key of a link's target. One that is not appended yet counts as visible.
-    #[must_use]
     pub fn linked(stream: &str, revision: u64) -> Self {
         Self { stream: stream.to_owned(), revision, copy: None }
     }

@@ -15,7 +15,6 @@ use crate::offsets::Position;
 impl Groups {
     /// Returns a member's assigned partitions. In a classic group they are decoded from Kafka's
     /// consumer assignment format; any other format yields an empty list.
-    #[must_use]
     pub fn partitions_of(&self, member: &MemberDescription) -> Vec<(String, u32)> {
         if !member.encoded_assignment.is_empty() {
             let decoded = ClassicAssignment::decode(&member.encoded_assignment);

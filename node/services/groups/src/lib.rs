@@ -77,7 +77,6 @@ pub struct Groups {
 
 impl Groups {
     /// Creates the consumer group service of a node.
-    #[must_use]
     pub fn new(node: &Arc<Node>, log: &Arc<Log>) -> Arc<Self> {
         Arc::new(Self {
             node: Arc::clone(node),
@@ -103,7 +102,6 @@ impl Groups {
     }
 
     /// Returns the collector of the lag gauges, which are encoded on each scrape.
-    #[must_use]
     pub fn gauges(self: &Arc<Self>) -> Box<dyn Collector> {
         Box::new(LagCollector(Arc::downgrade(self)))
     }

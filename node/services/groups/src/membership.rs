@@ -189,13 +189,11 @@ impl Membership {
     }
 
     /// Returns the group name.
-    #[must_use]
     pub fn group(&self) -> &str {
         &self.join.group
     }
 
     /// Returns the identity with which this member commits offsets.
-    #[must_use]
     pub fn committer(&self) -> Committer {
         Committer {
             member: self.join.member.clone(),

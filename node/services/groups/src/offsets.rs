@@ -75,20 +75,17 @@ pub struct Lag {
 
 impl Lag {
     /// Returns a lag whose records the caller has counted.
-    #[must_use]
     pub fn counted(position: Position, range: (u64, u64), records: u64) -> Self {
         Self { position, range: Ok(range), oldest_ms: None, records: Some(records) }
     }
 
     /// Returns the lag in a partition whose leader did not respond.
-    #[must_use]
     pub fn unknown(position: Position, error: Error) -> Self {
         Self { position, range: Err(error), oldest_ms: None, records: None }
     }
 
     /// Returns the number of unread records, without markers, aborted records and gaps; `None` if
     /// it is unknown.
-    #[must_use]
     pub fn records(&self) -> Option<u64> {
         self.records
     }
@@ -122,7 +119,6 @@ fn split<T: Clone>(items: &[T]) -> Vec<Vec<T>> {
 impl Groups {
     /// Returns the limit that a native commit carries, which makes its offsets permanent; `None` if
     /// the cluster's feature level is too low for that.
-    #[must_use]
     pub fn permanent_max(&self) -> Option<u32> {
         let limit = self.node.options.groups.permanent_max;
         self.node.supports(FeatureLevel::PERMANENT_GROUPS).then_some(limit)

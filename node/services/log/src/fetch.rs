@@ -132,7 +132,6 @@ impl Log {
 
     /// Creates a streaming reader, restricted to the topics that `may_read` allows. Nothing is read
     /// unless [`ReaderOutput::next`] is polled.
-    #[must_use]
     pub fn reader(
         self: &Arc<Self>,
         may_read: MayRead,

@@ -79,7 +79,6 @@ pub struct Log {
 
 impl Log {
     /// Creates the log service of a node.
-    #[must_use]
     pub fn new(node: &Arc<Node>, topics: &Arc<Topics>) -> Arc<Self> {
         let (metrics, options) = (Metrics::default(), &node.options.subscribe);
         Arc::new(Self {
@@ -115,13 +114,11 @@ impl Log {
 
     /// Returns the subscriptions that are open on this node, as protobuf messages to send to
     /// another node.
-    #[must_use]
     pub fn open_subscriptions(&self) -> Vec<subscriptions_response::Subscription> {
         self.sessions.all().into_iter().map(Into::into).collect()
     }
 
     /// Returns the records and bytes produced and fetched through this node, per topic.
-    #[must_use]
     pub fn traffic(&self) -> Vec<(Arc<str>, TopicTraffic)> {
         self.traffic.all()
     }
@@ -138,13 +135,11 @@ impl Log {
 
     /// Returns the lag of durable subscriptions in the partitions that this node leads. The values
     /// are computed periodically and may be several seconds old.
-    #[must_use]
     pub fn subscription_lags(&self) -> BTreeMap<SubscriptionId, SubscriptionLag> {
         lags::local_lags(self)
     }
 
     /// Returns the names of the durable subscriptions whose consumers are connected to this node.
-    #[must_use]
     pub fn attached(&self) -> Vec<String> {
         self.sessions.names()
     }
@@ -156,7 +151,6 @@ impl Log {
 
     /// Returns the collectors of per-topic and per-subscription metrics, which are encoded on each
     /// scrape.
-    #[must_use]
     pub fn collectors(self: &Arc<Self>) -> [Box<dyn Collector>; 2] {
         let traffic =
             TrafficCollector { traffic: Arc::clone(&self.traffic), node: Arc::clone(&self.node) };

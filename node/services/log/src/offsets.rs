@@ -167,7 +167,6 @@ impl Log {
 
     /// Whether this node's replica confirms that a position has this leader epoch. The leader is
     /// not asked, so that reading a group's offsets does not depend on its partitions.
-    #[must_use]
     pub fn has_epoch_at(&self, topic: &str, partition: u32, position: u64, epoch: u32) -> bool {
         let state = self.node.catalog.locate(topic, partition).ok().and_then(|location| {
             let (view, space) = self.node.raft.shard(location.shard)?.view();

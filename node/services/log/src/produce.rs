@@ -315,7 +315,6 @@ impl Log {
 
 impl Data {
     /// Estimates the memory that the records use, in bytes.
-    #[must_use]
     pub fn bytes(&self) -> usize {
         match self {
             Self::Batch(batch) => batch.len(),

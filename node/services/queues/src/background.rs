@@ -32,7 +32,6 @@ impl Queues {
     }
 
     /// Returns the collector of per-queue metrics for `/metrics`.
-    #[must_use]
     pub fn gauges(self: &Arc<Self>) -> Gauges {
         Gauges::new(self)
     }

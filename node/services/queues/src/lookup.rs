@@ -48,7 +48,6 @@ pub struct Destination {
 }
 
 /// Looks up a routing destination by id. `None`: it was deleted.
-#[must_use]
 pub fn destination(catalog: &CatalogCopy, topic: TopicId) -> Option<Destination> {
     catalog.read(|catalog| {
         let found = catalog.topic(topic).filter(|found| found.is_active())?;
@@ -64,14 +63,12 @@ pub fn destination(catalog: &CatalogCopy, topic: TopicId) -> Option<Destination>
 }
 
 /// Returns the error for a queue that does not exist.
-#[must_use]
 pub fn unknown_queue(name: &str) -> Error {
     let detail = format!("queue {name} does not exist: create it, or check the name");
     Error::new(Kind::NotFound, Code::UNKNOWN_QUEUE, detail)
 }
 
 /// Adds the queue's name to an error; any not-found error becomes an unknown-queue error.
-#[must_use]
 pub fn queue_error(name: &str, error: Error) -> Error {
     if error.kind == Kind::NotFound {
         return unknown_queue(name);

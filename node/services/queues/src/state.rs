@@ -73,7 +73,6 @@ pub struct Events {
 
 impl Events {
     /// Creates the event handler. `seed` seeds the hash tables and must be unpredictable.
-    #[must_use]
     pub fn new(seed: u64) -> Arc<Self> {
         let (timers, dispatchers, trends, index, consumers, parked) = Default::default();
         Arc::new(Self {
@@ -146,7 +145,6 @@ impl QueueEvents for Events {
 
 impl Queues {
     /// Creates the queue service of a node whose replicas report to `events`.
-    #[must_use]
     pub fn new(
         node: &Arc<Node>,
         topics: &Arc<Topics>,
@@ -196,13 +194,11 @@ impl Queues {
     }
 
     /// Returns the number of request/reply clients that are waiting on this node for a reply.
-    #[must_use]
     pub fn callers(&self) -> usize {
         self.callers.count()
     }
 
     /// Returns, for each queue, the message bytes that clients of this node have sent and received.
-    #[must_use]
     pub fn traffic(&self) -> Vec<(TopicId, [u64; 2])> {
         self.node.catalog.read(|catalog| self.traffic.all(|queue| catalog.topic(queue).is_some()))
     }
@@ -218,7 +214,6 @@ impl Queues {
 
     /// Whether consumers are waiting on a queue, and will be leased its next messages as soon as
     /// they arrive.
-    #[must_use]
     pub fn has_receivers(&self, queue: PartitionId) -> bool {
         self.dispatchers.get(queue).is_some_and(|it| it.lock().scheduler.is_ready())
     }

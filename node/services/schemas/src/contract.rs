@@ -26,7 +26,6 @@ const VERSION_PROPERTY: &str = "confluent:version";
 type Object = Map<String, Value>;
 
 /// Returns the settings for data contracts that are set on one level.
-#[must_use]
 pub fn settings(config: &Config) -> Map<String, Value> {
     object(config.contract.as_deref().unwrap_or_default())
 }

@@ -75,7 +75,6 @@ pub struct Schemas {
 
 impl Schemas {
     /// Creates the schema service of a node.
-    #[must_use]
     pub fn new(node: &Arc<Node>) -> Arc<Self> {
         Arc::new(Self {
             node: Arc::clone(node),

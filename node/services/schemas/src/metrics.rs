@@ -14,7 +14,6 @@ use crate::Schemas;
 
 impl Schemas {
     /// Returns the collector of the registry's metrics.
-    #[must_use]
     pub fn gauges(&self) -> Box<dyn Collector> {
         Box::new(SizeCollector(Arc::clone(&self.node.catalog)))
     }

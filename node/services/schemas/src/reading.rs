@@ -82,7 +82,6 @@ pub(crate) struct Decoded<'a> {
 
 impl ValueReader {
     /// Creates a reader whose results have at most `bytes_max` bytes.
-    #[must_use]
     pub fn new(
         schemas: &Arc<Schemas>,
         target: Option<Target>,
@@ -148,13 +147,11 @@ impl ValueReader {
     }
 
     /// Returns the subject whose converters apply.
-    #[must_use]
     pub fn subject(&self) -> Option<&str> {
         self.target.as_ref().map(|target| target.subject.as_str())
     }
 
     /// Returns the version that values are converted to.
-    #[must_use]
     pub fn version(&self) -> Option<&str> {
         self.target.as_ref().map(|target| target.version.as_str())
     }

@@ -28,7 +28,6 @@ pub struct Definition {
 
 impl Definition {
     /// Returns a definition without references, metadata and rules.
-    #[must_use]
     pub fn new(format: Format, text: impl Into<String>) -> Self {
         let (metadata, rule_set) = (String::new(), String::new());
         Self { format, text: text.into(), references: Vec::new(), metadata, rule_set }
@@ -77,7 +76,6 @@ pub struct Registration {
 
 impl Registration {
     /// Returns a request without a label, id and version.
-    #[must_use]
     pub fn new(subject: impl Into<String>, definition: Definition) -> Self {
         let (subject, label) = (subject.into(), String::new());
         Self { subject, definition, label, normalize: false, id: None, version: None }

@@ -34,7 +34,6 @@ pub struct DestinationSchema {
 
 impl Schemas {
     /// Returns the schema of a topic or queue in this node's copy of the catalog, if it has one.
-    #[must_use]
     pub fn of_destination(&self, name: &str, part: Part) -> Option<DestinationSchema> {
         let required = self
             .node

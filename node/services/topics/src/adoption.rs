@@ -13,7 +13,6 @@ pub const LABEL: &str = "amqp.declared";
 const ADOPTED: &str = "adopted";
 
 /// Returns an adopted queue's settings without its policy and its label; `None` for other queues.
-#[must_use]
 pub fn own_settings(queue: &QueueSettings) -> Option<QueueSettings> {
     let label: Value = serde_json::from_str(queue.labels.get(LABEL)?).ok()?;
     let replaced = label[ADOPTED].as_object()?;
@@ -35,7 +34,6 @@ pub fn own_settings(queue: &QueueSettings) -> Option<QueueSettings> {
 }
 
 /// Returns the label of a queue whose settings `policy` has changed from `own` to `applied`.
-#[must_use]
 pub fn label(own: &QueueSettings, applied: &QueueSettings, policy: &Map<String, Value>) -> String {
     let own = show(own);
     let changed = show(applied).into_iter().filter(|(name, value)| own.get(name) != Some(value));

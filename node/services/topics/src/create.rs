@@ -22,7 +22,6 @@ const INTERNAL_TOPICS: [&str; 4] =
 const INITIAL_SETTINGS_VERSION: u64 = 1;
 
 /// Whether a name is reserved for one of Kafka's internal topics.
-#[must_use]
 pub fn is_internal_topic(name: &str) -> bool {
     INTERNAL_TOPICS.contains(&name)
 }

@@ -127,7 +127,6 @@ pub struct TopicDescription {
 
 impl Topics {
     /// Creates the service.
-    #[must_use]
     pub fn new(node: &Arc<Node>) -> Self {
         Self {
             node: Arc::clone(node),

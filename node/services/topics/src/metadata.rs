@@ -252,7 +252,6 @@ impl Topics {
     }
 
     /// Returns the advertised address of `node`, as selected by `address`.
-    #[must_use]
     pub fn client_address(
         &self,
         node: NodeId,
@@ -263,7 +262,6 @@ impl Topics {
 
     /// Whether all nodes advertise an address, and no two the same. `address` picks which of a
     /// node's addresses to compare.
-    #[must_use]
     pub fn has_distinct_addresses(&self, address: impl Fn(&NodeSpec) -> Option<String>) -> bool {
         self.node.catalog.read(|catalog| {
             let mut addresses = Vec::new();
@@ -279,14 +277,12 @@ impl Topics {
     }
 
     /// Returns the cluster id, or `None` before bootstrap.
-    #[must_use]
     pub fn cluster_id(&self) -> Option<String> {
         let of = |catalog: &Catalog| Some(catalog.cluster()?.cluster_id.clone());
         self.node.catalog.read(of)
     }
 
     /// Returns the name of the active topic with this id.
-    #[must_use]
     pub fn name_of(&self, id: u64) -> Option<String> {
         self.node.catalog.read(|catalog| {
             let topic = catalog.topic(TopicId(id)).filter(|topic| topic.is_active())?;

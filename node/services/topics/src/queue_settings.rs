@@ -18,7 +18,6 @@ const LABEL: &str = "label.";
 const QUOTED_CHARS_MAX: usize = 64;
 
 /// Whether `name` is a queue setting.
-#[must_use]
 pub fn is_known(name: &str) -> bool {
     QueueSettings::row(name).is_some()
         || name.starts_with(classes::PREFIX)
@@ -130,7 +129,6 @@ pub fn keep_implied_backoff(
 }
 
 /// Returns all queue settings as strings, by name.
-#[must_use]
 pub fn show(settings: &QueueSettings) -> BTreeMap<String, String> {
     let named = QueueSettings::rows().iter().map(|row| (row.name.to_owned(), row.show(settings)));
     let labels = settings.labels.iter().map(|(key, text)| (format!("{LABEL}{key}"), text.clone()));
@@ -138,13 +136,11 @@ pub fn show(settings: &QueueSettings) -> BTreeMap<String, String> {
 }
 
 /// Whether `name` is a topic setting that also applies to queues.
-#[must_use]
 pub fn is_topic_setting(name: &str) -> bool {
     TOPIC_NAMES.contains(&name)
 }
 
 /// Returns all settings of a queue by name, including the topic settings that apply to it.
-#[must_use]
 pub fn show_all(settings: &Settings, queue: &QueueSettings) -> BTreeMap<String, String> {
     let mut all = show(queue);
     all.extend(topics::show(settings).into_iter().filter(|(name, _)| is_topic_setting(name)));

@@ -51,7 +51,6 @@ pub fn resolve(overrides: &BTreeMap<String, String>) -> Result<Vec<Setting>, Err
 
 /// Returns the form in which a setting with the value `text` is shown; `None` if the name or value
 /// is invalid.
-#[must_use]
 pub fn normalize(name: &str, text: &str) -> Option<String> {
     let (name, mut overrides) = (parse_name(name).ok()?, Overrides::default());
     set(&mut overrides, name, text).ok()?;
@@ -89,7 +88,6 @@ pub fn parse_names(names: &[String]) -> Result<Vec<SettingName>, Error> {
 }
 
 /// Returns all settings as strings, by name.
-#[must_use]
 pub fn show(settings: &Settings) -> BTreeMap<String, String> {
     let shown = SettingName::ALL.into_iter();
     shown.map(|name| (name.as_str().to_owned(), show_one(settings, name))).collect()

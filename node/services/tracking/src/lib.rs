@@ -45,7 +45,6 @@ pub struct Tracking {
 
 impl Tracking {
     /// Creates the service.
-    #[must_use]
     pub fn new(node: &Arc<Node>) -> Self {
         Self { node: Arc::clone(node), searches: Semaphore::new(SEARCHES_MAX) }
     }

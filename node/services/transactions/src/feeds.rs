@@ -78,7 +78,6 @@ pub struct Feeds {
 
 impl Feeds {
     /// Creates the feed service of a node.
-    #[must_use]
     pub fn new(
         node: &Arc<Node>,
         log: &Arc<Log>,

@@ -70,7 +70,6 @@ pub struct Transactions {
 
 impl Transactions {
     /// Creates the transaction service of a node.
-    #[must_use]
     pub fn new(
         node: &Arc<Node>,
         log: &Arc<Log>,

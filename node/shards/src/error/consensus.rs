@@ -18,7 +18,6 @@ const HALTED_RETRY_MS: u32 = 2_000;
 
 impl Error {
     /// Converts the error of a proposal to `shard`.
-    #[must_use]
     pub fn propose(shard: ShardId, error: &ProposeError) -> Self {
         match error {
             ProposeError::NotLeader { leader } => {
@@ -55,7 +54,6 @@ impl Error {
     }
 
     /// Returns the error for a write that was dropped, because it could not finish in time.
-    #[must_use]
     pub fn expired(shard: ShardId) -> Self {
         let detail = format!(
             "shard {shard} is overloaded, and could not store the write before its timeout; the \
@@ -66,7 +64,6 @@ impl Error {
     }
 
     /// Converts the error of a read from `shard`.
-    #[must_use]
     pub fn read(shard: ShardId, error: &ReadError) -> Self {
         match error {
             ReadError::NotLeader { leader } => {

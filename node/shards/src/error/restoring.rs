@@ -31,7 +31,6 @@ impl Error {
     }
 
     /// Whether the request failed because of an unfinished restore, or on a standby.
-    #[must_use]
     pub fn is_restoring(&self) -> bool {
         self.code == code()
     }

@@ -29,7 +29,6 @@ impl From<&Error> for Failure {
 
 impl Error {
     /// Another node is unreachable; the request was not applied.
-    #[must_use]
     pub fn unreachable(node: NodeId, reason: &str) -> Self {
         let detail =
             format!("node {node} is unreachable ({reason}); the request was not applied: retry");
@@ -37,7 +36,6 @@ impl Error {
     }
 
     /// The cluster is not bootstrapped yet, or this node has not joined it yet.
-    #[must_use]
     pub fn not_ready() -> Self {
         let detail = "this node has not joined a cluster yet: wait until all initial members are \
                       up, or use another node";
@@ -53,7 +51,6 @@ impl Error {
     }
 
     /// Returns the error for a node whose copy of the catalog may be out of date.
-    #[must_use]
     pub fn not_caught_up() -> Self {
         let detail = "this node's copy of the catalog may be out of date, because the node has \
                       just started or cannot reach the leader: retry, or use another node";

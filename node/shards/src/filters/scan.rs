@@ -38,7 +38,6 @@ impl ScanFilter {
     }
 
     /// Whether the result can depend on schemas.
-    #[must_use]
     pub fn decodes(&self) -> bool {
         self.decoder.is_some() && self.filters.iter().any(Filter::reads_body)
     }

@@ -37,7 +37,6 @@ impl Drop for Slot {
 }
 
 /// Returns the size of a message, as the cost limit of a filter counts it.
-#[must_use]
 pub fn message_bytes(headers: &impl Headers, key: Option<&[u8]>, body: &[u8]) -> usize {
     Message::new(headers, key, body, Meta::default()).size()
 }

@@ -22,7 +22,6 @@ const NAMES: [(&str, &str); 3] = [
 
 /// Returns the AMQP properties or an event's fields among `headers` under their plain names, unless
 /// those are in use.
-#[must_use]
 pub fn plain_copies(headers: &[Header]) -> [Option<(&'static str, Bytes)>; 3] {
     // An event stores no content type if it has this one.
     static JSON: Bytes = Bytes::from_static(b"application/json");

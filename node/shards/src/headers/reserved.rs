@@ -48,13 +48,11 @@ pub enum Treatment {
 }
 
 /// Whether a header name has the reserved prefix.
-#[must_use]
 pub fn is_reserved(name: &[u8]) -> bool {
     name.starts_with(RESERVED_PREFIX.as_bytes())
 }
 
 /// Returns the treatment of a header. Only the name decides whether it is refused.
-#[must_use]
 pub fn treatment(name: &[u8], value: Option<&[u8]>) -> Treatment {
     let Some(rest) = name.strip_prefix(RESERVED_PREFIX.as_bytes()) else { return Treatment::Keep };
     let Ok(rest) = str::from_utf8(rest) else { return Treatment::Refuse };

@@ -55,7 +55,6 @@ impl ReadAhead {
     }
 
     /// Whether the cache was missed, and all payloads that were loaded then have been read.
-    #[must_use]
     pub fn is_cold(&self) -> bool {
         self.first_miss.is_some() && self.loaded.is_empty()
     }

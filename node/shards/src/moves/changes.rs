@@ -144,14 +144,12 @@ impl Node {
 
 impl Tracking {
     /// Returns the memory that the collected keys use.
-    #[must_use]
     pub fn bytes(&self) -> usize {
         self.tracker.lock().written.bytes
     }
 
     /// Takes the changes that are visible in storage; `None` if some were not tracked. `is_sealed`
     /// states that all changes are.
-    #[must_use]
     pub fn take(&self, is_sealed: bool) -> Option<ChangedKeys> {
         let mut state = self.tracker.lock();
         if is_sealed {

@@ -64,27 +64,23 @@ impl Request {
 impl Router {
     /// Whether writes of this node have recently waited for an overloaded shard. A shard without a
     /// quorum does not count, so that it stops no writes to the others.
-    #[must_use]
     pub fn is_congested(&self) -> bool {
         let backlog = &self.0.backlog;
         backlog.now_ms() < backlog.congested_until_ms.load(Ordering::Relaxed)
     }
 
     /// Whether a further write to the shard would be held.
-    #[must_use]
     pub fn holds_writes(&self, shard: ShardId) -> bool {
         self.is_congested() && self.pipeline(shard).lock().window.is_full()
     }
 
     /// Returns the time before which a write to the shard is unlikely to finish, if it starts now.
-    #[must_use]
     pub fn earliest_finish(&self, shard: ShardId) -> Instant {
         let time = self.is_congested().then(|| self.pipeline(shard).lock().window.write_time());
         Instant::now() + time.unwrap_or_default()
     }
 
     /// Returns the error for a command whose deadline has passed before it left this node.
-    #[must_use]
     pub fn unsent_error(&self, shard: ShardId, admission: Admission) -> Error {
         self.pipeline(shard).unsent_error(self, admission)
     }

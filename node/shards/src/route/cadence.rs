@@ -24,28 +24,24 @@ const BYTES_MAX: usize = 24 << 20;
 
 impl Router {
     /// Returns the least time between two small commands of a stage, with `in_flight` unfinished.
-    #[must_use]
     pub fn command_interval(in_flight: usize) -> Duration {
         (INTERVAL_PER_COMMAND * u32::try_from(in_flight).unwrap_or(u32::MAX)).max(INTERVAL_MIN)
     }
 
     /// Returns how long a command from this node takes: the leader's estimate of its commits, as
     /// last seen, and the round trip to it.
-    #[must_use]
     pub fn command_time(&self, shard: ShardId) -> Duration {
         let round_trip = self.leader(shard).and_then(|leader| self.0.raft.round_trip(leader));
         self.pipeline(shard).lock().commit_time.duration + round_trip.unwrap_or_default()
     }
 
     /// Whether the shard checks the order of the commands in flight.
-    #[must_use]
     pub fn checks_order(&self, shard: ShardId) -> bool {
         self.pipeline(shard).lock().window.is_checked
     }
 
     /// Returns when a stage with commands in flight may send its next one, or `None` if one of them
     /// must complete first. A command `is_full` if waiting would not make it larger.
-    #[must_use]
     pub fn next_command_at(
         &self,
         shard: ShardId,

@@ -25,7 +25,6 @@ use crate::standing::DeliverySender;
 impl Router {
     /// Returns the last time at which a response of a shard's leader arrived after it had waited
     /// for the link. While that continues, a read that is late probably waits for the link too.
-    #[must_use]
     pub fn last_delayed_response(&self, shard: ShardId) -> Option<Instant> {
         let leader = self.leader(shard)?;
         let streams = self.0.consume_streams.0.lock().expect("nothing panics under this lock");

@@ -17,7 +17,6 @@ pub struct TraceContext {
 
 impl TraceContext {
     /// Returns `None` if `parent` is malformed. Drops a `state` that is too long or not printable.
-    #[must_use]
     pub fn parse(parent: &[u8], state: &[u8]) -> Option<Self> {
         let mut fields = str::from_utf8(parent).ok()?.trim().split('-');
         let mut hex = |digits: usize| {
@@ -56,19 +55,16 @@ impl TraceContext {
     }
 
     /// Returns the `traceparent`, in version 00.
-    #[must_use]
     pub fn parent(&self) -> &str {
         &self.parent
     }
 
     /// Returns the `tracestate`; empty if there is none.
-    #[must_use]
     pub fn state(&self) -> &str {
         &self.state
     }
 
     /// Whether the sender records its trace.
-    #[must_use]
     pub fn is_sampled(&self) -> bool {
         self.is_sampled
     }

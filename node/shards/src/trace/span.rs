@@ -98,7 +98,6 @@ impl MessageSpan {
     }
 
     /// Returns `None` for a disabled span, so that a loop over many destinations can stop early.
-    #[must_use]
     pub fn enabled(self) -> Option<Self> {
         self.0.is_some().then_some(self)
     }

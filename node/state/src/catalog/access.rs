@@ -25,7 +25,6 @@ pub const KEYS_MAX: usize = 8;
 pub const PRINCIPAL_BYTES_MAX: usize = 255;
 
 /// Returns the maximum length of the resource name in a rule or ACL, in bytes.
-#[must_use]
 pub fn resource_name_bytes_max(kind: Option<Kind>, level: FeatureLevel) -> usize {
     let is_long = kind == Some(Kind::Group) && level >= FeatureLevel::LONG_GROUP_NAMES;
     if is_long { crate::group::NAME_BYTES_MAX } else { PRINCIPAL_BYTES_MAX }
@@ -42,14 +41,12 @@ pub const ROLES: [&str; 3] = [ADMINISTRATOR, READER, WRITER];
 
 /// Whether a user can have a password. HTTP Basic authentication (RFC 7617), which gRPC clients use
 /// too, ends the name at the first colon.
-#[must_use]
 pub fn can_have_password(user: &str) -> bool {
     !user.contains(':')
 }
 
 /// Whether a user name is meant as a pattern, such as `system:serviceaccount:shop:*`. Names are
 /// compared exactly, so a deny rule with such a name would have no effect.
-#[must_use]
 pub fn is_user_pattern(user: &str) -> bool {
     user.contains(':') && user.contains('*')
 }
@@ -70,7 +67,6 @@ macro_rules! named {
             pub const ALL: &[Self] = &[$(Self::$variant,)*];
 
             /// Returns the name used in APIs and output.
-            #[must_use]
             pub fn name(self) -> &'static str {
                 match self {
                     $(Self::$variant => $name,)*
@@ -78,7 +74,6 @@ macro_rules! named {
             }
 
             /// Returns the variant with the given name.
-            #[must_use]
             pub fn named(name: &str) -> Option<Self> {
                 Self::ALL.iter().copied().find(|one| one.name() == name)
             }
@@ -190,7 +185,6 @@ impl Rights {
     pub const ALL: Self = Self(u32::MAX);
 
     /// Returns the set of the given rights.
-    #[must_use]
     pub fn of(rights: &[Right]) -> Self {
         rights.iter().fold(Self::default(), |set, right| set.with(*right))
     }
@@ -202,7 +196,6 @@ impl Rights {
     }
 
     /// Whether the set contains `right`.
-    #[must_use]
     pub fn has(self, right: Right) -> bool {
         self.0 & 1 << right as u32 != 0
     }
@@ -316,7 +309,6 @@ pub struct Password {
 
 impl Password {
     /// Returns the credentials for a hash function, if they exist.
-    #[must_use]
     pub fn keys(&self, hash: ScramHash) -> Option<&ScramKeys> {
         let keys = match hash {
             ScramHash::Sha256 => &self.sha256,
@@ -327,7 +319,6 @@ impl Password {
 
     /// Returns the credentials for a SCRAM login. An imported password has none: its keys are
     /// derived from the imported hash, so anyone who has that hash could log in.
-    #[must_use]
     pub fn scram_keys(&self, hash: ScramHash) -> Option<&ScramKeys> {
         self.keys(hash).filter(|_| self.imported.is_none())
     }
@@ -465,13 +456,11 @@ pub struct Access {
 
 impl Access {
     /// Returns the user with the given name.
-    #[must_use]
     pub fn user(&self, name: &str) -> Option<&Arc<User>> {
         self.users.get(name)
     }
 
     /// Returns the user that owns the access key.
-    #[must_use]
     pub fn user_with_key(&self, id: &str) -> Option<&Arc<User>> {
         self.users.get(self.keys.get(id)?)
     }
@@ -483,7 +472,6 @@ impl Access {
     }
 
     /// Whether the role exists, built-in or not.
-    #[must_use]
     pub fn has_role(&self, name: &str) -> bool {
         ROLES.contains(&name) || self.roles.contains_key(name)
     }
@@ -511,7 +499,6 @@ impl Access {
     }
 
     /// Returns the quotas of Kafka clients.
-    #[must_use]
     pub fn client_quotas(&self) -> &BTreeMap<QuotaEntity, Arc<ClientQuota>> {
         &self.client_quotas
     }

@@ -12,7 +12,6 @@ use crate::codec;
 
 /// Whether a catalog row can grant permissions or change quotas. `stripped` is the row's key
 /// without its shard prefix.
-#[must_use]
 pub fn is_access_row(stripped: &[u8]) -> bool {
     let space = Space::first(ShardId::CATALOG);
     let full_key = key::with_space(space, stripped);
@@ -57,7 +56,6 @@ fn user_of(stripped: &[u8], value: &[u8]) -> Result<Option<User>, Error> {
 }
 
 /// Whether a catalog row is that of a user with a password or an access key.
-#[must_use]
 pub fn has_secrets(stripped: &[u8], value: &Bytes) -> bool {
     user_of(stripped, value).is_ok_and(|user| user.as_ref().is_some_and(has_secret))
 }

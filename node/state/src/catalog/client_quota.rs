@@ -62,7 +62,6 @@ pub struct ClientQuota {
 
 impl ClientQuota {
     /// Returns the limit of `traffic` in bytes per second, if there is one.
-    #[must_use]
     pub fn rate(&self, traffic: Traffic) -> Option<u64> {
         match traffic {
             Traffic::Produce => self.produce,

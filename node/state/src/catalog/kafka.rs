@@ -43,14 +43,12 @@ pub struct Acl {
 
 impl Acl {
     /// Returns the rule with this ACL's subject, decision and resource, and the given rights.
-    #[must_use]
     pub fn rule(&self, rights: Rights) -> Rule {
         let (subject, names) = (self.subject.clone(), self.names.clone());
         Rule { subject, allow: self.allow, rights, kind: Some(self.kind), names }
     }
 
     /// Returns the rights that have the name of the operation.
-    #[must_use]
     pub fn named_rights(&self) -> Rights {
         match RIGHTS.iter().find(|(operation, _)| *operation == self.operation) {
             Some((_, right)) => Rights::of(&[*right]),
@@ -63,7 +61,6 @@ impl Acl {
 impl RuleRow {
     /// Returns the ACLs as which Kafka clients see the rule: the one that it was created as, or one
     /// for each right. A rule that ACLs cannot express has none.
-    #[must_use]
     pub fn acls(&self) -> Vec<Acl> {
         let Rule { subject, allow, rights, kind, names } = &self.rule;
         let Some(kind) = *kind else { return Vec::new() };

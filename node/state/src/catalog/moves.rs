@@ -49,19 +49,16 @@ pub enum MoveOutcome {
 
 impl PartitionMove {
     /// Whether both shards have followed the decision, so that another move may begin.
-    #[must_use]
     pub fn is_finished(&self) -> bool {
         self.unreported.is_empty()
     }
 
     /// Returns the number of the partition's last decided move; 0 if there is none.
-    #[must_use]
     pub fn decided(&self) -> u64 {
         self.number - u64::from(self.outcome.is_none())
     }
 
     /// Returns the shard that hosts the partition.
-    #[must_use]
     pub fn host(&self) -> ShardId {
         if self.outcome == Some(MoveOutcome::Committed) { self.target } else { self.source }
     }
@@ -158,7 +155,6 @@ impl Topic {
     }
 
     /// Returns the [epoch base](PartitionMove::epoch_base) of one of the topic's partitions.
-    #[must_use]
     pub fn epoch_base(&self, partition: PartitionId) -> u64 {
         self.moves.get(&partition).map_or(0, |last| last.epoch_base)
     }
@@ -166,7 +162,6 @@ impl Topic {
 
 impl Catalog {
     /// Returns the last move of a partition, finished or not.
-    #[must_use]
     pub fn partition_move(&self, partition: PartitionId) -> Option<&PartitionMove> {
         self.topic(self.partition(partition)?.topic)?.moves.get(&partition)
     }
@@ -177,7 +172,6 @@ impl Catalog {
     }
 
     /// Returns the [epoch base](PartitionMove::epoch_base) of a partition.
-    #[must_use]
     pub fn epoch_base(&self, partition: PartitionId) -> u64 {
         self.partition_move(partition).map_or(0, |last| last.epoch_base)
     }

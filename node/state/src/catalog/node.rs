@@ -115,14 +115,12 @@ impl NodeSpec {
 
     /// Returns the address of this node's listener named `listener`. Falls back to the node's
     /// default client address if it has no such listener, or if `listener` is `None`.
-    #[must_use]
     pub fn client_address_at(&self, listener: Option<&str>) -> &str {
         listener.and_then(|name| self.listeners.get(name)).unwrap_or(&self.client_address)
     }
 
     /// Like [`client_address_at`](Self::client_address_at), for Kafka clients. Falls back to the
     /// default Kafka listener, and returns `None` if the node has neither.
-    #[must_use]
     pub fn kafka_address_at(&self, listener: Option<&str>) -> Option<&str> {
         let named = listener.and_then(|name| self.listeners.get(name));
         named.or_else(|| self.listeners.get(KAFKA_LISTENER)).map(String::as_str)

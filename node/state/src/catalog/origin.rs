@@ -29,7 +29,6 @@ pub enum Origin {
 
 impl Origin {
     /// Returns the name used in APIs and output.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Local => "local",
@@ -42,7 +41,6 @@ impl Origin {
 impl Password {
     /// Returns a password that nothing matches. It stands for one that a backup or an export has
     /// omitted, and keeps tokens and certificates from reaching the user.
-    #[must_use]
     pub fn placeholder() -> Self {
         Self { separate: true, ..Self::default() }
     }
@@ -50,13 +48,11 @@ impl Password {
 
 impl User {
     /// Whether a token with this user's name gets none of its roles and permissions.
-    #[must_use]
     pub fn is_local(&self) -> bool {
         self.password.is_some() || self.origin.is_some_and(|it| it != Origin::External)
     }
 
     /// Whether the user has a password other than the [placeholder](Password::placeholder).
-    #[must_use]
     pub fn has_password(&self) -> bool {
         self.password.as_ref().is_some_and(|it| *it != Password::placeholder())
     }
@@ -110,7 +106,6 @@ impl Catalog {
     }
 
     /// Counts the users whose origin is unknown.
-    #[must_use]
     pub fn users_in_doubt(&self) -> usize {
         let Some(cluster) = self.cluster() else { return 0 };
         self.access().users.values().filter(|it| it.origin_in(cluster) == Origin::Unknown).count()

@@ -62,7 +62,6 @@ pub fn listing(
 }
 
 /// Whether more groups may follow those of a [`listing`] with this limit.
-#[must_use]
 pub fn is_full_listing(groups: &[(String, GroupSummary)], limit: usize) -> bool {
     let name_bytes: usize = groups.iter().map(|(name, _)| name.len()).sum();
     groups.len() >= limit || name_bytes >= LISTING_NAME_BYTES

@@ -17,7 +17,6 @@ impl Jumps {
     }
 
     /// Returns the offset after the last skipped one, or 0.
-    #[must_use]
     pub fn end(&self) -> u64 {
         self.0.last().map_or(0, |(_, end)| *end)
     }
@@ -31,13 +30,11 @@ impl Jumps {
     }
 
     /// Returns the number of `offsets` that were not skipped.
-    #[must_use]
     pub fn count_used(&self, offsets: Range<u64>) -> u64 {
         self.used(offsets).map(|part| part.end - part.start).sum()
     }
 
     /// Returns the offset from which `count` offsets below `end` were not skipped, or else 0.
-    #[must_use]
     pub fn rewind(&self, mut end: u64, mut count: u64) -> u64 {
         for &(skipped_from, skipped_to) in self.0.iter().rev() {
             let above = end.saturating_sub(skipped_to);

@@ -177,7 +177,6 @@ impl Partitions {
     }
 
     /// Whether a move has frozen the partition on this shard, or taken it away.
-    #[must_use]
     pub fn is_moving(&self, partition: PartitionId) -> bool {
         self.get(partition).is_some_and(PartitionState::is_moving)
     }

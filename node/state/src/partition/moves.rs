@@ -213,32 +213,27 @@ pub struct Prepare {
 
 impl PartitionState {
     /// Whether this shard must not serve the partition because of a move.
-    #[must_use]
     pub fn is_moving(&self) -> bool {
         self.phase == Phase::Moving
     }
 
     /// Whether this is a frozen copy that has all rows.
-    #[must_use]
     pub fn is_complete_copy(&self) -> bool {
         matches!(self.move_stage(), Some((_, Stage::Sealed { .. } | Stage::Prepared)))
     }
 
     /// Returns the number of the move in progress, and this shard's stage in it.
-    #[must_use]
     pub fn move_stage(&self) -> Option<(u64, Stage)> {
         self.moves.as_ref()?.stage
     }
 
     /// Returns the number of the last move whose decision this shard has followed.
-    #[must_use]
     pub fn decided_moves(&self) -> u64 {
         self.moves.as_ref().map_or(0, |moves| moves.decided)
     }
 
     /// Returns the leader epoch for a Raft term of this shard. Each move raises the difference, so
     /// that epochs never decrease.
-    #[must_use]
     pub fn epoch(&self, term: u64) -> u64 {
         term + self.moves.as_ref().map_or(0, |moves| moves.epoch_base)
     }
@@ -275,7 +270,6 @@ pub fn digest(
 }
 
 /// Hashes rows, regardless of their shard and of the locations of their payloads.
-#[must_use]
 pub fn digest_rows(space: Space, rows: &[Row]) -> Vec<u8> {
     let keys: Vec<Bytes> = rows.iter().map(|(it, _)| it.slice_ref(key::strip_space(it))).collect();
     let values = rows.iter().map(|(_, value)| value);

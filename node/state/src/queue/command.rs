@@ -267,7 +267,6 @@ pub enum ConsumerWakeup {
 impl Command {
     /// If this command may make messages available to waiting consumers, returns the queue and the
     /// reason.
-    #[must_use]
     pub fn consumer_wakeup(&self) -> Option<ConsumerWakeup> {
         match self {
             Self::Enqueue(enqueue) => {
@@ -474,13 +473,11 @@ pub enum Transfer {
 
 impl Transfer {
     /// Returns the time before which the target must not deliver the message.
-    #[must_use]
     pub fn due_ms(&self) -> Option<i64> {
         if let Self::Redriven { due_ms, .. } = self { *due_ms } else { None }
     }
 
     /// Returns the name of this reason in dead-letter headers and message histories.
-    #[must_use]
     pub fn reason(&self) -> &'static str {
         match self {
             Self::Rejected => "rejected",
@@ -492,7 +489,6 @@ impl Transfer {
     }
 
     /// Returns the target queue chosen by an operator, or `None` for a dead letter.
-    #[must_use]
     pub fn explicit_target(&self) -> Option<&str> {
         match self {
             Self::Diverted { target } | Self::Redriven { target, .. } => Some(target),

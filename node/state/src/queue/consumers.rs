@@ -45,7 +45,6 @@ pub struct ConsumerRow {
 
 impl ConsumerRow {
     /// Whether a receive that was sent in `epoch` may lease messages.
-    #[must_use]
     pub fn accepts(&self, epoch: u32) -> bool {
         self.epoch == epoch && !self.is_disconnected
     }
@@ -182,7 +181,6 @@ pub struct Detach {
 impl Detach {
     /// Removes consumers that cannot say which messages they received. All count as delivered, and
     /// none as failed.
-    #[must_use]
     pub fn unresponsive(keys: Vec<u64>, cause: DetachCause) -> Self {
         let release = Some(Action::Release { delay_ms: Some(0), failed: false });
         Self { keys, cause, release, unseen_from: u64::MAX }

@@ -84,7 +84,6 @@ pub(crate) const LAST_CLASS: u8 = 255;
 
 impl Message {
     /// Returns the expiry time without a timer for the queue's time to live.
-    #[must_use]
     pub fn own_expiry_ms(&self) -> Option<i64> {
         self.own_expires_ms.map(NonZeroI64::get).or(self.expires_ms).filter(|it| *it != i64::MAX)
     }

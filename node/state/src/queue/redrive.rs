@@ -96,7 +96,6 @@ pub enum RedriveStatus {
 
 impl RedriveStatus {
     /// Whether the redrive is running or being canceled.
-    #[must_use]
     pub fn is_active(self) -> bool {
         match self {
             Self::Running | Self::Cancelling => true,
@@ -209,7 +208,6 @@ pub struct RedriveTask {
 
 impl RedriveSpec {
     /// Whether the redrive sets or removes headers.
-    #[must_use]
     pub fn edits_headers(&self) -> bool {
         !self.set_headers.is_empty() || !self.remove_headers.is_empty()
     }
@@ -235,13 +233,11 @@ impl RedriveSpec {
 
 impl RedriveTask {
     /// Whether some of the redrive's messages have not reached their target.
-    #[must_use]
     pub fn has_transfers(&self) -> bool {
         self.in_transfer.is_some_and(|count| count > 0)
     }
 
     /// Whether the redrive may select further messages.
-    #[must_use]
     pub fn is_selecting(&self) -> bool {
         self.status == RedriveStatus::Running && self.position < self.end
     }

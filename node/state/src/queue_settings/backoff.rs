@@ -82,7 +82,6 @@ impl Backoff {
 
     /// Returns the delay after failure number `failed` (from 1). The jitter derives from `seed`, so
     /// that every replica computes the same delay.
-    #[must_use]
     pub fn delay_ms(&self, failed: u32, seed: u64, level: FeatureLevel) -> i64 {
         if self.base_ms <= 0 {
             return 0;

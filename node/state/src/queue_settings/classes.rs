@@ -29,7 +29,6 @@ pub enum Retry {
 
 /// Whether `name` is a valid error class name: 1 to [`CLASS_BYTES_MAX`] characters from
 /// `[a-zA-Z0-9._-]`.
-#[must_use]
 pub fn is_class(name: &str) -> bool {
     let has_valid_length = (1..=CLASS_BYTES_MAX).contains(&name.len());
     has_valid_length

@@ -48,7 +48,6 @@ const DECIMALS_MAX: usize = 9;
 impl Unit {
     /// Infers the unit from a setting's name: `lease_ms` is a time, `message_bytes_max` a size, and
     /// `length_max` has no unit.
-    #[must_use]
     pub fn of(name: &str) -> Option<Self> {
         let mut words = name.split(['_', '-', '.']);
         words.find_map(|word| match word {
@@ -60,7 +59,6 @@ impl Unit {
 
     /// Parses an integer, or a number with a unit suffix, into milliseconds or bytes. Returns
     /// `None` if the text is malformed, the result is fractional, or it overflows an `i64`.
-    #[must_use]
     pub fn parse(self, text: &str) -> Option<i64> {
         text.parse().ok().or_else(|| self.parse_with_unit(text))
     }
@@ -89,7 +87,6 @@ impl Unit {
     }
 
     /// Returns a description of the accepted formats, for error messages.
-    #[must_use]
     pub fn examples(self) -> &'static str {
         match self {
             Self::Time => {

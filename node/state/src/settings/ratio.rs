@@ -14,14 +14,12 @@ impl Ratio {
     pub const ONE: Self = Self(1_000_000);
 
     /// Parses a decimal number, rounded to millionths. Returns `None` unless it is from 0 to 1.
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let value = text.parse::<f64>().ok().filter(|value| (0.0..=1.0).contains(value))?;
         Some(Self((value * f64::from(Self::ONE.0)).round() as u32))
     }
 
     /// Whether `part` is at least this fraction of `whole`. A `part` of 0 never reaches a ratio.
-    #[must_use]
     pub fn is_reached(self, part: u64, whole: u64) -> bool {
         let scaled = u128::from(part) * u128::from(Self::ONE.0);
         part > 0 && scaled >= u128::from(whole) * u128::from(self.0)

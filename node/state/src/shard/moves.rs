@@ -14,7 +14,6 @@ impl Command {
     /// Appends and pipelined writes do not qualify, because their order must be kept. Nor do the
     /// commands that a leader issues itself: they rest on, or are followed by, reads of rows that
     /// the move removes.
-    #[must_use]
     pub fn followed_partition(&self) -> Option<PartitionId> {
         use partition::Command as P;
         use queue::Command as Q;

@@ -35,7 +35,6 @@ pub struct Envelope {
 
 impl Envelope {
     /// Prefixes an encoded command. An empty `command` only takes its place in the order.
-    #[must_use]
     pub fn wrap(self, command: &[u8]) -> Bytes {
         let mut bytes = Vec::with_capacity(ENVELOPE_BYTES + command.len());
         bytes.put_u8(MARKER);
@@ -47,7 +46,6 @@ impl Envelope {
     }
 
     /// Splits a proposal into its envelope, if it has one, and its command.
-    #[must_use]
     pub fn split(bytes: &[u8]) -> (Option<Self>, &[u8]) {
         if bytes.len() < ENVELOPE_BYTES || bytes[0] != MARKER {
             return (None, bytes);
@@ -68,13 +66,11 @@ pub struct Skipped {
 
 impl Skipped {
     /// Encodes the reply.
-    #[must_use]
     pub fn encode(self) -> Bytes {
         codec::encode(MARKER, &self.last)
     }
 
     /// Returns `None` for any other reply.
-    #[must_use]
     pub fn decode(reply: &[u8]) -> Option<Self> {
         codec::decode(MARKER, reply).ok().map(|last| Self { last })
     }

@@ -22,14 +22,12 @@ pub struct Command {
 
 impl Command {
     /// Whether the command may be proposed again after a lost response.
-    #[must_use]
     pub fn is_idempotent(&self) -> bool {
         let writes = |step| matches!(step, &Step::Execute { .. } | &Step::CommitWithEvents { .. });
         !self.steps.iter().any(writes)
     }
 
     /// Whether the command claims an idempotency key.
-    #[must_use]
     pub fn claims_key(&self) -> bool {
         self.steps.iter().any(|step| {
             let (Step::Execute { writes, .. } | Step::Stage { writes, .. }) = step else {
@@ -40,7 +38,6 @@ impl Command {
     }
 
     /// Returns the first queue to which this command sends messages directly, if there is one.
-    #[must_use]
     pub fn consumer_wakeup(&self) -> Option<ConsumerWakeup> {
         let Some(Step::Execute { writes, .. }) = self.steps.last() else { return None };
         writes.iter().find_map(|write| {
@@ -371,7 +368,6 @@ pub enum Write {
 impl Write {
     /// Whether the write produces records or messages. The others, inputs, record what was
     /// consumed.
-    #[must_use]
     pub fn is_output(&self) -> bool {
         match self {
             Self::Produce { .. } | Self::Send(_) | Self::Open { .. } => true,
@@ -380,7 +376,6 @@ impl Write {
     }
 
     /// Returns the partition or queue that the write changes.
-    #[must_use]
     pub fn partition(&self) -> Option<PartitionId> {
         match self {
             Self::Produce { .. } | Self::Send(_) => self.target(),
@@ -392,7 +387,6 @@ impl Write {
     }
 
     /// Returns the partition or queue that an output of a unit of work goes to.
-    #[must_use]
     pub fn target(&self) -> Option<PartitionId> {
         match self {
             Self::Produce { append, .. } => Some(append.partition),

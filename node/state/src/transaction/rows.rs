@@ -97,19 +97,16 @@ pub struct Transaction {
 
 impl Transaction {
     /// Whether only the coordinator's shard has a part.
-    #[must_use]
     pub fn is_local(&self) -> bool {
         self.participants.iter().all(|it| it.shard == self.id.coordinator())
     }
 
     /// Whether this is the first Kafka transaction of its producer's epoch.
-    #[must_use]
     pub fn is_new_epoch(&self) -> bool {
         matches!(self.origin, Origin::Kafka { reuses_epoch: false, .. })
     }
 
     /// Whether the transaction is open although its deadline has passed.
-    #[must_use]
     pub fn is_overdue(&self, now_ms: i64) -> bool {
         self.state == State::Open && now_ms >= self.deadline_ms
     }
@@ -251,7 +248,6 @@ pub struct KeyScope {
 
 impl KeyRow {
     /// Whether the key's retention has ended. Such a key counts as absent, although its row exists.
-    #[must_use]
     pub fn is_expired(&self, now_ms: i64) -> bool {
         matches!(self.state, KeyState::Committed { expires_ms } if now_ms >= expires_ms)
     }

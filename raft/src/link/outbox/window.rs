@@ -67,19 +67,16 @@ impl Default for SendWindow {
 
 impl SendWindow {
     /// Returns the bytes that may be in transit.
-    #[must_use]
     pub fn limit(&self) -> usize {
         self.limit
     }
 
     /// Returns the size above which a message is sent in fragments, of a quarter of that size.
-    #[must_use]
     pub fn unsplit_bytes_max(&self) -> usize {
         self.limit.min(UNSPLIT_BYTES_MAX)
     }
 
     /// Estimates the bytes that the connection delivers in `time`.
-    #[must_use]
     pub fn bytes_in(&self, time: Duration) -> usize {
         (self.limit as f64 * time.div_duration_f64(self.target())) as usize
     }
@@ -90,7 +87,6 @@ impl SendWindow {
     }
 
     /// Whether more bytes may be sent. A busy connection first drains for a probe that is due.
-    #[must_use]
     pub fn is_open(&self) -> bool {
         self.in_transit < self.limit && !(self.is_probe_due && self.was_full)
     }

@@ -169,7 +169,6 @@ pub const ALL: &[&Check] = &[
 
 /// Runs the checks in order and returns the first violation, if any. After a restore, they run
 /// once for the old cluster and once for the restored one.
-#[must_use]
 pub fn first_violation(evidence: &Evidence) -> Option<Violation> {
     let Some(record) = evidence.restore else {
         return ALL.iter().find_map(|check| (check.run)(evidence).err());

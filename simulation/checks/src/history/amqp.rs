@@ -27,7 +27,6 @@ pub enum AmqpCall {
 
 impl AmqpCall {
     /// Returns the kind of operation, for reports.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Open(_) => "amqp-open",

@@ -18,7 +18,6 @@ pub enum CompactionCall {
 
 impl CompactionCall {
     /// Returns the kind of operation, for reports.
-    #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
             Self::Write(_) => "compacted-write",
@@ -40,7 +39,6 @@ pub struct KeyedRecord {
 
 impl KeyedRecord {
     /// Whether the record deletes its key.
-    #[must_use]
     pub fn is_tombstone(&self) -> bool {
         self.checksum.is_none()
     }
@@ -60,7 +58,6 @@ pub struct Scan {
 impl Scan {
     /// Returns the first record that compaction must eventually remove: one that a later record of
     /// its key supersedes, or a tombstone that is not the log's last record.
-    #[must_use]
     pub fn first_removable(&self) -> Option<&(u64, KeyedRecord)> {
         let mut later_keys = BTreeSet::new();
         let mut first = None;

@@ -48,7 +48,6 @@ pub enum ConsumerCall {
 
 impl ConsumerCall {
     /// Returns the kind of operation, for reports.
-    #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
             Self::Attach { .. } => "consumer-attach",

@@ -50,7 +50,6 @@ pub enum EventsCall {
 
 impl EventsCall {
     /// Returns the kind of operation, for reports.
-    #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
             Self::Append(AppendSpec { job: None, .. }) => "events-append",
@@ -105,7 +104,6 @@ pub enum Expected {
 
 impl Expected {
     /// Whether the condition holds for a stream in this state.
-    #[must_use]
     pub fn holds(self, state: StreamState) -> bool {
         match self {
             Self::Any => true,
@@ -141,7 +139,6 @@ pub enum Source {
 
 impl Source {
     /// Returns the cursor of an event, which is its revision or its position, if it is selected.
-    #[must_use]
     pub fn cursor(&self, event: &StoredEvent) -> Option<u64> {
         match self {
             Self::Store => Some(event.position),

@@ -33,7 +33,6 @@ pub enum GroupCall {
 
 impl GroupCall {
     /// Returns the kind of operation, such as `join-group`.
-    #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
             Self::Join { .. } => "join-group",

@@ -18,7 +18,6 @@ pub struct KafkaTopic {
 
 impl KafkaTopic {
     /// Returns one of the topic's partitions.
-    #[must_use]
     pub fn partition(self, partition: u32) -> PartitionName {
         PartitionName { topic: self.name.to_owned(), partition }
     }
@@ -104,7 +103,6 @@ pub enum KafkaCall {
 
 impl KafkaCall {
     /// Returns the kind of operation, for reports.
-    #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
             Self::Init(_) => "kafka-init",
@@ -163,7 +161,6 @@ pub struct KafkaRead {
 
 impl KafkaRead {
     /// Returns the offset of the first record that a later record of its key supersedes.
-    #[must_use]
     pub fn first_superseded(&self) -> Option<u64> {
         let mut later_keys = BTreeSet::new();
         let mut first = None;

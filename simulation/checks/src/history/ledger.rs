@@ -91,7 +91,6 @@ pub enum LedgerCall {
 
 impl LedgerCall {
     /// Returns the kind of operation, for reports.
-    #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
             Self::Create { .. } => "ledger-create",

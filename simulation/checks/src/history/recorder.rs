@@ -10,7 +10,6 @@ pub struct Recorder(Arc<Mutex<History>>);
 
 impl Recorder {
     /// Records the invocation of an operation and returns its id.
-    #[must_use]
     pub fn invoke(&self, now: Ms, client: ClientId, call: Call) -> OpId {
         let mut history = self.lock();
         let id = OpId(history.ops.len() as u64);
@@ -30,13 +29,11 @@ impl Recorder {
     }
 
     /// Returns a copy of the history so far.
-    #[must_use]
     pub fn history(&self) -> History {
         self.lock().clone()
     }
 
     /// Returns the numbers of invoked and of completed operations.
-    #[must_use]
     pub fn counts(&self) -> (usize, usize) {
         let history = self.lock();
         let completed = history.ops.iter().filter(|op| op.returned.is_some()).count();

@@ -67,7 +67,6 @@ pub enum SchemasCall {
 
 impl SchemasCall {
     /// Returns the operation's name in reports.
-    #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
             Self::Register { .. } => "schemas-register",

@@ -36,7 +36,6 @@ pub enum UnitCall {
 
 impl UnitCall {
     /// Returns the kind of operation, for reports.
-    #[must_use]
     pub fn name(&self) -> &'static str {
         match self {
             Self::Commit(_) => "unit-commit",

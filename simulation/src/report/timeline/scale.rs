@@ -30,32 +30,27 @@ fn float(ms: Ms) -> f64 {
 
 impl Scale {
     /// Creates a scale from time 0 to `end`.
-    #[must_use]
     pub fn new(end: Ms) -> Self {
         let end = end.max(1);
         Self { end, pixels: (float(end) / 1_000.0 * PIXELS_PER_SECOND).clamp(WIDTH.0, WIDTH.1) }
     }
 
     /// Returns the end time.
-    #[must_use]
     pub fn end(self) -> Ms {
         self.end
     }
 
     /// Returns the width of the plot in pixels, including the margin.
-    #[must_use]
     pub fn width(self) -> f64 {
         self.pixels + MARGIN
     }
 
     /// Returns the x coordinate of a time.
-    #[must_use]
     pub fn x(self, at: Ms) -> f64 {
         float(at.min(self.end)) / float(self.end) * self.pixels
     }
 
     /// Converts a width in pixels to a duration of at least 1 ms.
-    #[must_use]
     pub fn duration(self, pixels: f64) -> Ms {
         #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "small value")]
         let ms = (pixels / self.pixels * float(self.end)).ceil() as Ms;

@@ -49,7 +49,6 @@ pub const LEGEND: &str = "<p class=\"legend\">operations:\
 node leads, with terms. Hover over an element for details.</p>\n";
 
 /// Returns a stable color for a number, readable in light and dark mode.
-#[must_use]
 pub fn color(number: u64) -> String {
     // The golden angle gives neighboring numbers distinct hues.
     let hue = number.wrapping_mul(137) % 360;

@@ -63,7 +63,6 @@ impl Svg {
     }
 
     /// Returns the complete `<svg>` element.
-    #[must_use]
     pub fn finish(self, width: f64, height: f64) -> String {
         format!(
             "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{width:.0}\" height=\"{height:.0}\" \
@@ -74,7 +73,6 @@ impl Svg {
 }
 
 /// Escapes text for HTML and replaces control characters with spaces.
-#[must_use]
 pub fn escape(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for c in text.chars() {

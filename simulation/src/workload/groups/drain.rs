@@ -43,7 +43,6 @@ struct GroupProgress {
 impl DrainProgress {
     /// Creates the tracker of how far the consumer groups have read. `logs` holds the final
     /// contents of the topics.
-    #[must_use]
     pub fn new(
         topics: &[(String, u32)],
         logs: &BTreeMap<String, BTreeMap<u32, FinalLog>>,

@@ -15,13 +15,11 @@ pub struct Ports {
 
 /// Returns the name of RabbitMQ node `number`, counted from 1. `cluster` makes the name unique on
 /// this machine.
-#[must_use]
 pub fn rabbitmq_node(cluster: u32, number: usize) -> String {
     format!("kontikipeer{cluster}n{number}@localhost")
 }
 
 /// Returns the `rabbitmq.conf` for one node of a cluster with `nodes` nodes.
-#[must_use]
 pub fn rabbitmq(ports: Ports, cluster: u32, nodes: usize) -> String {
     let mut text = format!(
         "listeners.tcp.local = 127.0.0.1:{}\n\
@@ -38,7 +36,6 @@ pub fn rabbitmq(ports: Ports, cluster: u32, nodes: usize) -> String {
 
 /// Returns the environment variables for a RabbitMQ node that stores its data in `directory`.
 /// `epmd_port` is the port of the Erlang port mapper.
-#[must_use]
 pub fn rabbitmq_env(
     directory: &Path,
     node: &str,

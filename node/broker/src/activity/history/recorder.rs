@@ -28,7 +28,6 @@ const DELAY_MAX: Duration = Duration::from_secs(15);
 impl Broker {
     /// Enables the history with a memory limit, and returns the task that records it until it is
     /// dropped. With a limit of 0, the task only updates the findings.
-    #[must_use]
     pub fn record_history(&self, bytes_max: usize) -> BoxFuture<'static, ()> {
         if bytes_max > 0 {
             self.services.sampler.enable_history(Store::new(bytes_max, self.node().time_ms()));

@@ -6,7 +6,6 @@ use bytes::Bytes;
 
 /// Returns the stored form of a header table value: strings and bytes unchanged, void as `None`,
 /// and everything else as JSON.
-#[must_use]
 pub fn header_text(value: &AMQPValue) -> Option<Bytes> {
     if let AMQPValue::LongString(text) = value {
         return Some(Bytes::copy_from_slice(text.as_bytes()));

@@ -73,13 +73,11 @@ impl AmqpError {
     }
 
     /// Whether the error closes the whole connection, not only a channel.
-    #[must_use]
     pub fn is_connection_error(&self) -> bool {
         self.code == Self::CONNECTION_FORCED || self.code >= Self::FRAME_ERROR
     }
 
     /// Returns the reply text without the code name.
-    #[must_use]
     pub fn reason(&self) -> &str {
         self.text.split_once(" - ").map_or(&self.text, |(_, reason)| reason)
     }

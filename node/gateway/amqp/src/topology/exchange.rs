@@ -56,7 +56,6 @@ impl DeclareExchange {
 
     /// Whether this is the default exchange or an `amq.*` exchange, which exist in every virtual
     /// host.
-    #[must_use]
     pub fn is_built_in(&self) -> bool {
         self.name.is_empty() || self.name.starts_with("amq.")
     }

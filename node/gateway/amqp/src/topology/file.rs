@@ -23,7 +23,6 @@ pub struct DeclaredSettings {
 
 /// Returns the settings of the declaration `label` in the virtual host `host`. An adopted queue has
 /// settings of its own, and gets only the label.
-#[must_use]
 pub fn declared_settings(label: &str, host: &str) -> DeclaredSettings {
     let mut settings = DeclaredSettings::default();
     if let Ok(declared) = serde_json::from_str::<Declaration>(label)
@@ -45,7 +44,6 @@ pub fn declared_settings(label: &str, host: &str) -> DeclaredSettings {
 
 /// Returns valid settings with the dead-letter route that `policies` will give the queue `native`;
 /// `None` if its policy stays the same.
-#[must_use]
 pub fn with_policy_route(
     native: &str,
     stored: &QueueSettings,

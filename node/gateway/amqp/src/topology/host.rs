@@ -73,34 +73,29 @@ impl VirtualHost {
     }
 
     /// Returns the name of the virtual host.
-    #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
     /// Returns the client's session.
-    #[must_use]
     pub fn session(&self) -> &Session {
         &self.session
     }
 
     /// Whether the client may publish with any `user-id`. As in RabbitMQ, even an administrator
     /// needs the `impersonator` tag for that.
-    #[must_use]
     pub fn may_impersonate(&self) -> bool {
         self.session.client().roles().iter().any(|role| role == "impersonator")
     }
 
     /// Maps the AMQP name of a queue or exchange (including the default exchange) to its name
     /// inside the broker.
-    #[must_use]
     pub fn native(&self, name: &str) -> String {
         host::native(&self.name, name).into_owned()
     }
 
     /// Returns the prefix that this virtual host adds to queue and exchange names inside the
     /// broker; empty for the default virtual host.
-    #[must_use]
     pub(super) fn prefix(&self) -> String {
         if self.name() == host::DEFAULT { String::new() } else { host::prefix(&self.name) }
     }
@@ -112,7 +107,6 @@ impl VirtualHost {
     }
 
     /// Returns arguments, or the definition of a policy, as the client may see them.
-    #[must_use]
     pub fn redacted(&self, arguments: &Arguments) -> Arguments {
         self.session.redacted_arguments(&self.name, arguments)
     }
@@ -137,13 +131,11 @@ impl VirtualHost {
     }
 
     /// Converts a broker error about a queue to RabbitMQ's reply code and text.
-    #[must_use]
     pub fn queue_error(&self, name: &str, error: Error) -> AmqpError {
         self.resource_error(ResourceKind::Queue, name, error)
     }
 
     /// Converts a broker error about an exchange to RabbitMQ's reply code and text.
-    #[must_use]
     pub fn exchange_error(&self, name: &str, error: Error) -> AmqpError {
         self.resource_error(ResourceKind::Exchange, name, error)
     }

@@ -53,7 +53,6 @@ impl Drop for QueueOwner {
 
 impl Hosts {
     /// Returns the number of open connections to a virtual host.
-    #[must_use]
     pub fn connection_count(&self, host: &str) -> usize {
         lock(&self.0.connections).get(host).map_or(0, BTreeSet::len)
     }
@@ -117,7 +116,6 @@ pub(super) fn not_allowed(error: AmqpError) -> AmqpError {
 
 /// Whether the client is the user `guest` on a non-loopback address. RabbitMQ rejects such logins,
 /// and operators rely on that.
-#[must_use]
 pub fn is_remote_guest(client: &Client) -> bool {
     let is_remote = client.from().is_some_and(|from| !from.to_canonical().is_loopback());
     is_remote && client.principal().name() == "guest"

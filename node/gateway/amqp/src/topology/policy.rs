@@ -114,7 +114,6 @@ pub struct EffectivePolicy {
 
 impl VirtualHost {
     /// Returns the compiled policies of the virtual host. Only new patterns are compiled.
-    #[must_use]
     pub fn policies(&self) -> Arc<Policies> {
         let rows = COMPONENTS.map(|it| self.system.parameters(it, Some(self.name())));
         // Compile under the lock, so that concurrent declarations do not repeat the work.
@@ -163,7 +162,6 @@ impl Policies {
     }
 
     /// Returns the effective policy of a queue.
-    #[must_use]
     pub fn of_queue(&self, name: &str, kind: QueueType) -> EffectivePolicy {
         let own = match kind {
             QueueType::Classic => "classic_queues",
@@ -178,7 +176,6 @@ impl Policies {
     }
 
     /// Returns the effective policy of an exchange.
-    #[must_use]
     pub fn of_exchange(&self, name: &str) -> EffectivePolicy {
         merge(first_match(&self.ordinary, name, &["all", "exchanges"]), None)
     }

@@ -31,7 +31,6 @@ pub enum QueueType {
 
 impl QueueType {
     /// Returns the name used in `x-queue-type`.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Classic => "classic",
@@ -164,13 +163,11 @@ impl Queue {
     }
 
     /// Returns the queue arguments.
-    #[must_use]
     pub fn arguments(&self) -> &Arguments {
         &self.declaration.arguments
     }
 
     /// Returns the delivery limit that applies to a quorum queue; negative: unlimited.
-    #[must_use]
     pub fn delivery_limit(&self) -> Option<i64> {
         let limit = self.declaration.value("delivery-limit").and_then(Value::as_i64);
         (self.kind == QueueType::Quorum).then_some(limit.unwrap_or(DELIVERY_LIMIT))
@@ -178,7 +175,6 @@ impl Queue {
 
     /// Whether the queue was declared over AMQP or the management API. Policies apply only to such
     /// queues.
-    #[must_use]
     pub fn is_declared(&self) -> bool {
         !self.declaration.foreign || self.declaration.adopted.is_some()
     }
@@ -243,7 +239,6 @@ impl VirtualHost {
     }
 
     /// Lists the declared streams visible to the client.
-    #[must_use]
     pub fn streams(&self) -> Vec<Queue> {
         let declared = self.session.parameters(Component::Stream, Some(self.name()));
         declared.iter().filter_map(|it| self.stream(&it.key.name)).collect()

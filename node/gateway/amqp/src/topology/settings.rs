@@ -144,7 +144,6 @@ impl Declaration {
 
 /// Returns the topic settings of a stream's stored declaration: first with the policy that was last
 /// applied to it, then without. `None` if the text is not a declaration.
-#[must_use]
 pub fn stream_settings(declaration: &str) -> Option<[BTreeMap<String, String>; 2]> {
     let mut declaration: Declaration = serde_json::from_str(declaration).ok()?;
     // The settings of a stream do not depend on its virtual host.

@@ -8,13 +8,11 @@ use serde_json::{Map, Value};
 pub type Arguments = Map<String, Value>;
 
 /// Converts a field table to JSON.
-#[must_use]
 pub fn arguments(table: &FieldTable) -> Arguments {
     table.inner().iter().map(|(name, value)| (name.to_string(), json(value))).collect()
 }
 
 /// Converts JSON to a field table, skipping names that exceed the short string limit.
-#[must_use]
 pub fn table(arguments: &Arguments) -> FieldTable {
     let mut table = FieldTable::default();
     for (name, value) in arguments {

@@ -40,7 +40,6 @@ pub enum Owned<'a> {
 
 impl Owned<'_> {
     /// Returns the name of the owner. Only administrators get it, as only they can read a plan.
-    #[must_use]
     pub fn owner(self, session: &Session) -> Option<String> {
         let may_see = session.client().may_do_everything();
         let key = may_see.then(|| key_of(record_name(&self.title())))?;

@@ -72,7 +72,6 @@ impl DecodeCosts {
     }
 
     /// Computes the table for another API, from the encoded `FileDescriptorSet` of its generator.
-    #[must_use]
     pub fn for_api(descriptors: &[u8]) -> Self {
         Self::of_packages(descriptors, |_| true)
     }

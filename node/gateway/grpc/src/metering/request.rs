@@ -49,7 +49,6 @@ impl Reservations {
 
     /// Returns the memory reservations of a gRPC call, which are stored in its request's
     /// `extensions`.
-    #[must_use]
     pub fn from_extensions(extensions: &Extensions) -> Self {
         extensions.get::<Self>().cloned().unwrap_or_else(|| Self::new(true))
     }

@@ -230,7 +230,6 @@ impl Authenticator {
     }
 
     /// Returns the quota of users that have none of their own.
-    #[must_use]
     pub fn default_quota(&self) -> Quota {
         let options = &self.0.options;
         Quota {
@@ -241,7 +240,6 @@ impl Authenticator {
     }
 
     /// Returns the usage counters of the users that have a quota and are logged in to this node.
-    #[must_use]
     pub fn usages(&self) -> Vec<Arc<Usage>> {
         let usages = self.0.usages.lock().unwrap_or_else(PoisonError::into_inner);
         usages.values().filter_map(Weak::upgrade).collect()

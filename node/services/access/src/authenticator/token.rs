@@ -20,7 +20,6 @@ pub(super) const INVALID_TOKEN: &str = "invalid token: ";
 
 impl Authenticator {
     /// Whether bearer tokens are accepted.
-    #[must_use]
     pub fn accepts_tokens(&self) -> bool {
         !self.0.issuers.all().is_empty()
     }
@@ -91,7 +90,6 @@ impl Authenticator {
     }
 
     /// Returns the issuers whose tokens this node cannot verify, because it has none of their keys.
-    #[must_use]
     pub fn keyless_issuers(&self) -> Vec<String> {
         let keyless = self.0.issuers.all().iter().filter(|it| self.is_enabled() && it.lacks_keys());
         let urls = keyless.filter_map(|issuer| issuer.verifier.issuer.as_deref());
@@ -99,7 +97,6 @@ impl Authenticator {
     }
 
     /// Describes each issuer whose keys the last attempt failed to fetch.
-    #[must_use]
     pub fn key_failures(&self) -> Vec<String> {
         self.0.issuers.all().iter().filter_map(|issuer| issuer.failure()).collect()
     }

@@ -122,7 +122,6 @@ impl Backups {
 }
 
 /// Converts a chunk of backup rows, or an error, into the message sent to a peer.
-#[must_use]
 pub fn part_to_wire(part: Result<BackupPart, Error>) -> CopyPart {
     match part {
         Ok(BackupPart { rows, crc, last, digest, unchanged }) => {

@@ -22,7 +22,6 @@ pub struct BackupStatus {
 
 impl Cluster {
     /// Returns the state of backups and restores. Sends no requests to other nodes.
-    #[must_use]
     pub fn backup_status(&self) -> BackupStatus {
         let time_ms = self.0.shards.wall_ms();
         self.with_catalog(|catalog| BackupStatus {

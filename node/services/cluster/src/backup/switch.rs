@@ -57,7 +57,6 @@ pub struct SwitchStatus {
 
 impl SwitchStatus {
     /// Reads the status. Returns `None` before the cluster is bootstrapped.
-    #[must_use]
     pub fn of(catalog: &Catalog) -> Option<Self> {
         let cluster = catalog.cluster()?;
         let only_default_store = catalog.only_default_store().is_some();

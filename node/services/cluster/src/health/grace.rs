@@ -9,7 +9,6 @@ use crate::Cluster;
 impl Cluster {
     /// Returns the notice about a running grace period. It is no fault, so [`latest`](Self::latest)
     /// omits it.
-    #[must_use]
     pub fn grace_notice(&self) -> Option<Problem> {
         let now_ms = self.0.shards.time_ms();
         self.with_catalog(|catalog| running(catalog, now_ms))

@@ -8,7 +8,6 @@ use super::problems::{Problem, ProblemKind, problem};
 const NAMED_MAX: usize = 20;
 
 /// Names the permissions without a user, except those that `kontiki apply` has granted in advance.
-#[must_use]
 pub fn permissions_without_user(catalog: &Catalog) -> Option<Problem> {
     let parameters = catalog.parameters();
     let keys = parameters.of(Component::Permission, None).map(|row| &row.key);

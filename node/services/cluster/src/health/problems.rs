@@ -124,7 +124,6 @@ pub enum ProblemKind {
 
 impl ProblemKind {
     /// Returns the stable, machine-readable name.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::NotJoined => "not_joined",
@@ -175,7 +174,6 @@ impl ProblemKind {
     }
 
     /// Returns the severity of this kind of problem.
-    #[must_use]
     pub fn severity(self) -> Severity {
         match self {
             Self::NotJoined

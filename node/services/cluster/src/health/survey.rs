@@ -189,7 +189,6 @@ impl Cluster {
     }
 
     /// Handles a peer's status request: returns the state of this node and its replicas.
-    #[must_use]
     pub fn status_for(&self, request: &StatusRequest) -> StatusResponse {
         let removed = self.with_catalog(|catalog| {
             catalog.node(NodeId(request.from_node)).is_some_and(|node| {

@@ -8,7 +8,6 @@ use crate::request::{Conflict, Expected, StreamRow, StreamStatus};
 const LISTED_MAX: usize = 8;
 
 /// Returns the error for a refused append, with the expected and actual values.
-#[must_use]
 pub fn conflict_error(conflicts: &[Conflict]) -> Error {
     for conflict in conflicts {
         if let Conflict::Stream { stream, actual, .. } = conflict
@@ -27,7 +26,6 @@ pub fn conflict_error(conflicts: &[Conflict]) -> Error {
 }
 
 /// Returns the error for the use of a permanently deleted stream.
-#[must_use]
 pub fn tombstoned_error(stream: &str) -> Error {
     let detail = format!("stream {stream:?} is permanently deleted: use another stream name");
     Error::new(Kind::Conflict, Code::STREAM_TOMBSTONED, detail)

@@ -22,7 +22,6 @@ pub struct After {
 
 impl After {
     /// Returns the topic of the event store.
-    #[must_use]
     pub fn topic(&self) -> &str {
         if self.store.is_empty() {
             kontiki_state::settings::DEFAULT_EVENT_STORE

@@ -25,7 +25,6 @@ impl Assignor {
     pub const ALL: [Self; 2] = [Self::Uniform, Self::Range];
 
     /// Returns the name by which clients select this assignor.
-    #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Uniform => "uniform",
@@ -34,7 +33,6 @@ impl Assignor {
     }
 
     /// Returns the assignor with this name.
-    #[must_use]
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|one| one.name() == name)
     }
@@ -51,7 +49,6 @@ pub struct Subscriber<'a> {
 
 /// Returns one assignment per member, in the order of `subscribers`. Each partition of a subscribed
 /// topic goes to exactly one member. `topics` holds the partition count of each topic.
-#[must_use]
 pub fn assign(
     assignor: Assignor,
     subscribers: &[Subscriber<'_>],

@@ -28,7 +28,6 @@ pub struct ClassicSubscription<'a> {
 
 impl<'a> ClassicSubscription<'a> {
     /// Decodes a member's metadata; `None` if it has another format.
-    #[must_use]
     pub fn decode(mut bytes: &'a [u8]) -> Option<Self> {
         let version = u16::from_be_bytes(take(&mut bytes)?);
         let count = take_u32(&mut bytes)?;
@@ -63,7 +62,6 @@ pub struct ClassicAssignment<'a> {
 
 impl<'a> ClassicAssignment<'a> {
     /// Decodes an assignment; `None` if it has another format.
-    #[must_use]
     pub fn decode(mut bytes: &'a [u8]) -> Option<Self> {
         take::<2>(&mut bytes)?;
         let partitions = take_partitions(&mut bytes)?;

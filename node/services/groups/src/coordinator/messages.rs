@@ -24,7 +24,6 @@ pub struct MemberInfo {
 
 impl MemberInfo {
     /// Returns a new member id of the form `CLIENT_ID-NAME`. The caller must pass a unique `name`.
-    #[must_use]
     pub fn new_id(&self, name: &str) -> String {
         const CLIENT_CHARS_MAX: usize = 64;
         let client: String = self.client.chars().take(CLIENT_CHARS_MAX).collect();

@@ -14,7 +14,6 @@ pub struct Partitions(pub BTreeSet<TopicPartition>);
 
 impl Partitions {
     /// Returns the partition numbers, grouped by topic.
-    #[must_use]
     pub fn by_topic(&self) -> BTreeMap<TopicId, Vec<u32>> {
         let mut topics: BTreeMap<TopicId, Vec<u32>> = BTreeMap::new();
         for at in &self.0 {

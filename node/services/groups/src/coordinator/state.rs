@@ -62,7 +62,6 @@ pub struct StoredGroup {
 
 impl Coordinator {
     /// Creates the coordinator of a new group.
-    #[must_use]
     pub fn new(limits: Limits) -> Self {
         Self { limits, ..Self::default() }
     }
@@ -101,7 +100,6 @@ impl Coordinator {
     }
 
     /// Whether this is a share group.
-    #[must_use]
     pub fn is_share(&self) -> bool {
         matches!(&self.members, Members::Consumer(group) if group.is_share)
     }
@@ -182,7 +180,6 @@ impl Coordinator {
     }
 
     /// Returns the time of the next timeout, if there is one.
-    #[must_use]
     pub fn due_ms(&self) -> Option<u64> {
         match &self.members {
             Members::Empty => None,
@@ -205,13 +202,11 @@ impl Coordinator {
     }
 
     /// Whether the group has no members.
-    #[must_use]
     pub fn is_empty(&self) -> bool {
         self.members.is_empty()
     }
 
     /// Returns the group in its stored form.
-    #[must_use]
     pub fn to_stored(&self) -> StoredGroup {
         let (kind, members, protocol, stored) = match &self.members {
             Members::Empty => (GroupKind::Offsets, 0, String::new(), StoredMembers::Empty),
@@ -230,7 +225,6 @@ impl Coordinator {
     }
 
     /// Returns the group's state and members.
-    #[must_use]
     pub fn describe(&self) -> GroupDescription {
         self.members.describe(self.epoch)
     }

@@ -14,7 +14,6 @@ impl ByteAllowance {
     pub const UNLIMITED: Self = Self { bytes: u64::MAX, first: u64::MAX };
 
     /// Whether a batch of `more` bytes fits after `taken` bytes.
-    #[must_use]
     pub fn fits(self, taken: u64, more: u64) -> bool {
         let limit = if taken == 0 { self.first.max(self.bytes) } else { self.bytes };
         taken.saturating_add(more) <= limit

@@ -22,7 +22,6 @@ pub enum RecordFault {
 impl Log {
     /// Returns the index and fault of the first `limit` invalid records of a batch. Returns none if
     /// the partition does not exist or the batch cannot be decoded.
-    #[must_use]
     pub fn invalid_records(
         &self,
         topic: &str,

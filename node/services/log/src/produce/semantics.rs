@@ -131,7 +131,6 @@ impl Log {
 
     /// Returns whether a partition can accept [`Semantics::KafkaResuming`] batches. If this node
     /// does not know the partition's history, it reports a leader change.
-    #[must_use]
     pub fn resumption(&self, topic: &str, partition: u32) -> Resumption {
         match self.has_had_one_leader(topic, partition) {
             Some(true) => Resumption::SameLeader,

@@ -95,7 +95,6 @@ pub struct SubscriptionPage {
 
 impl Log {
     /// Returns the sorted names of the durable subscriptions whose pattern selects a topic.
-    #[must_use]
     pub fn subscriptions_of(&self, topic: &str) -> Vec<String> {
         // The patterns are compiled after the catalog's lock is released.
         let all: Vec<_> = self.node.catalog.read(|catalog| {

@@ -87,7 +87,6 @@ impl LagCache {
 
 /// Returns the time between the starts of two measurements of `positions` partitions. It does not
 /// depend on how long they take, because a wait for a slow node or disk is no load.
-#[must_use]
 pub fn lag_interval(node: &Node, positions: usize) -> Duration {
     let shortest = INTERVAL_MIN.min(Duration::from_millis(node.options.timers.expiry_check_ms));
     let positions = u32::try_from(positions).unwrap_or(u32::MAX);
@@ -96,7 +95,6 @@ pub fn lag_interval(node: &Node, positions: usize) -> Duration {
 
 /// Returns the pause after a measurement that took `elapsed`. A value must last until the end of
 /// the next measurement, which is within [`LAG_AGE_MAX`] if each takes less than 55 seconds.
-#[must_use]
 pub fn lag_pause(node: &Node, interval: Duration, elapsed: Duration) -> Duration {
     interval.saturating_sub(elapsed).max(lag_interval(node, 0))
 }

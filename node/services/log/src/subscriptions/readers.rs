@@ -70,7 +70,6 @@ impl Log {
 
     /// Returns the number of offsets that retention has deleted before a durable subscription read
     /// them, including those that its position has not passed yet.
-    #[must_use]
     pub fn missed_records(
         &self,
         key: PositionKey,

@@ -77,7 +77,6 @@ impl AttachmentState {
 
 impl Attachment {
     /// Creates a consumer of `queue`. An exclusive one excludes all others.
-    #[must_use]
     pub fn new(queue: &str, id: &str, priority: i32, is_exclusive: bool) -> Arc<Self> {
         let (turn, state, credit, is_listed, deletion) = Default::default();
         let (queue, id) = (queue.into(), id.into());
@@ -101,7 +100,6 @@ impl Attachment {
     }
 
     /// Returns the key by which the consumer's leases name it; 0 before its first request.
-    #[must_use]
     pub fn key(&self) -> u64 {
         self.state().key
     }
@@ -112,7 +110,6 @@ impl Attachment {
     }
 
     /// Whether the consumer has a row, so that its detach also releases its messages.
-    #[must_use]
     pub fn is_stored(&self) -> bool {
         self.state().is_stored()
     }
@@ -141,7 +138,6 @@ impl Attachment {
     }
 
     /// Whether a detach was attempted.
-    #[must_use]
     pub fn is_detached(&self) -> bool {
         self.state().phase == Phase::Detached
     }

@@ -41,7 +41,6 @@ impl BreakerState {
     }
 
     /// Decodes a state received from another node.
-    #[must_use]
     pub fn from_number(number: u8) -> Self {
         match number {
             1 => Self::Closed,

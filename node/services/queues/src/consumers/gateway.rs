@@ -48,7 +48,6 @@ impl Departure {
         Self { release: Some(queue::Action::Return), may_reconnect: true };
 
     /// The connection has ended, and its messages are released.
-    #[must_use]
     pub fn closed(delay_ms: Option<i64>, failed: bool) -> Self {
         Self { release: Some(queue::Action::Release { delay_ms, failed }), may_reconnect: false }
     }
@@ -56,21 +55,18 @@ impl Departure {
 
 impl Queues {
     /// Generates an id for a consumer that provides none.
-    #[must_use]
     pub fn consumer_id(self: &Arc<Self>) -> String {
         format!("kontiki.consumer-{}", self.node.random_name())
     }
 
     /// Returns how often a consumer that is not receiving must call [`attach`](Self::attach):
     /// a third of the queue's consumer timeout, at most 5 s.
-    #[must_use]
     pub fn heartbeat_interval(self: &Arc<Self>, queue: &str) -> Duration {
         let Ok((_, settings)) = self.queue(queue) else { return HEARTBEAT_INTERVAL_MAX };
         HEARTBEAT_INTERVAL_MAX.min(millis(settings.consumer_timeout_ms()) / 3)
     }
 
     /// Returns how long it takes to lease messages for a consumer of this node.
-    #[must_use]
     pub fn lease_time(&self, consumer: &Attachment) -> Duration {
         let Some(location) = consumer.state().location else { return Duration::ZERO };
         self.node.router.command_time(self.node.shard_of(location.partition, location.shard))

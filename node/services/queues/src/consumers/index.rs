@@ -98,7 +98,6 @@ pub struct ShardConsumers {
 
 impl ShardConsumers {
     /// Copies all consumers of a shard.
-    #[must_use]
     pub fn load(state: &Queues) -> Self {
         let mut all = Self::default();
         for (queue, _) in state.iter() {
@@ -151,14 +150,12 @@ impl ShardConsumers {
 
     /// Returns a consumer that accepts receives of `epoch`, and the revision of its queue's
     /// consumers.
-    #[must_use]
     pub fn find(&self, (queue, key): ConsumerRef, epoch: u32) -> Option<(&ConsumerRow, u64)> {
         let entry = self.queues.get(&queue)?;
         Some((entry.rows.get(&key).filter(|row| row.accepts(epoch))?, entry.revision))
     }
 
     /// Returns any consumer of a queue, which is its owner or exclusive consumer if it has one.
-    #[must_use]
     pub fn any(&self, queue: PartitionId) -> Option<&ConsumerRow> {
         self.queues.get(&queue)?.rows.values().next()
     }
@@ -174,7 +171,6 @@ impl ShardConsumers {
     }
 
     /// Whether a queue has consumers, and all are on gateways that were silent from `since` on.
-    #[must_use]
     pub fn are_in_doubt(&self, queue: PartitionId, since: Instant) -> bool {
         let is_silent = |row: &ConsumerRow| {
             let gateway = row.gateway.and_then(|id| self.gateways.get(&id));

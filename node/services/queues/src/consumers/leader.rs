@@ -31,7 +31,6 @@ const DOUBT_BACKOFF: Backoff = Backoff::from_millis(10, 100);
 const TURN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns the key of the polling consumer with this id. It is even, and not 0.
-#[must_use]
 pub fn polling_key(id: &str) -> u64 {
     (group_hash(id) & !1).max(2)
 }

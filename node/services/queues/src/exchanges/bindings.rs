@@ -123,7 +123,6 @@ impl Queues {
 
     /// Returns the bindings of an exchange that are SNS subscriptions to a deleted queue, where a
     /// queue with that name exists again.
-    #[must_use]
     pub fn resumable_bindings(&self, source: &str) -> Vec<BindingInfo> {
         self.node.catalog.read(|catalog| {
             let all = catalog.routes().resumable_from(source);

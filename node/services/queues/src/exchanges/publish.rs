@@ -70,7 +70,6 @@ pub struct Publication {
 
 impl Publication {
     /// Returns the error for a mandatory message that `exchange` routes to no queue.
-    #[must_use]
     pub fn unroutable_error(&self, exchange: &str) -> Error {
         let key = &self.routing_key;
         if self.requires_queues && host::local(exchange).is_empty() {

@@ -28,7 +28,6 @@ pub struct Publisher {
 
 impl Queues {
     /// Creates an ordered publisher. The caller must bound its number of in-flight calls.
-    #[must_use]
     pub fn publisher(self: &Arc<Self>) -> Publisher {
         let holders = Arc::new(watch::Sender::new(0));
         Publisher { queues: Arc::clone(self), turn: Arc::default(), holders, attempt: None }
@@ -45,7 +44,6 @@ impl Publisher {
 
     /// Whether a gateway may add a call to those in flight. Half of the node's limits is left to
     /// other publishers.
-    #[must_use]
     pub fn has_room(&self) -> bool {
         let node = &self.queues.node;
         node.has_spare_write_budget()

@@ -35,7 +35,6 @@ impl Queues {
     }
 
     /// Returns the digest by which a topic detects duplicates of a message, if it has an id.
-    #[must_use]
     pub fn stream_deduplication(&self, message: &NewMessage) -> Option<[u8; 16]> {
         let applies = !message.deduplication_id.is_empty()
             && self.node.supports(FeatureLevel::TOPIC_DEDUPLICATION);
@@ -81,7 +80,6 @@ impl Queues {
 }
 
 /// Returns the results of the `count` messages of a batch that was appended to a stream.
-#[must_use]
 pub fn stream_outcomes(
     partition: PartitionId,
     appended: &BatchAppendReply,

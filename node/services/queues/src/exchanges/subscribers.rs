@@ -56,13 +56,11 @@ impl Subscriber {
     }
 
     /// Returns the key of the subscription's binding.
-    #[must_use]
     pub fn key(&self) -> &str {
         &self.binding.route.key
     }
 
     /// Whether only the queue's policy permitted the subscription.
-    #[must_use]
     pub fn needs_policy(&self) -> bool {
         self.binding.labels.contains_key(sns::NEEDS_POLICY_LABEL)
     }

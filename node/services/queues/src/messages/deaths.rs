@@ -51,7 +51,6 @@ pub(crate) fn text<'a>(headers: &'a [Header], name: &str) -> Option<&'a str> {
 }
 
 /// Returns the queues that dead-lettered a message, most recent first.
-#[must_use]
 pub fn deaths(headers: &[Header]) -> Vec<Death> {
     let Path(steps) = Path::of(headers);
     let mut routes = text(headers, ROUTES).unwrap_or_default().split(", ");
@@ -68,7 +67,6 @@ pub fn deaths(headers: &[Header]) -> Vec<Death> {
 }
 
 /// Returns the index of a message's first dead-lettering in its non-empty list of `deaths`.
-#[must_use]
 pub fn first_death(headers: &[Header], deaths: &[Death]) -> usize {
     // Repeats reorder the list, so find the first dead-lettering by its queue, and among that
     // queue's reasons by its time. The clocks of different queues are not comparable.
@@ -80,7 +78,6 @@ pub fn first_death(headers: &[Header], deaths: &[Death]) -> usize {
 }
 
 /// Returns the names and values of AMQP's `x-first-death-*` and `x-last-death-*` headers.
-#[must_use]
 pub fn death_summary<'a>(first: &'a Death, last: &'a Death) -> [(&'static str, &'a str); 6] {
     [
         ("x-first-death-queue", local(&first.queue)),
@@ -94,7 +91,6 @@ pub fn death_summary<'a>(first: &'a Death, last: &'a Death) -> [(&'static str, &
 
 /// Returns a dead letter's headers as bindings see them: with AMQP's history headers, which replace
 /// those of a republished message. `x-death` has no value, so only its presence can be matched.
-#[must_use]
 pub fn routing_headers(headers: &[Header]) -> Vec<Header> {
     let all = deaths(headers);
     let Some(last) = all.first() else { return headers.to_vec() };

@@ -81,7 +81,6 @@ pub struct SendOutcome {
 }
 
 /// Returns an upper bound on a message's record size, including the broker's headers.
-#[must_use]
 pub fn bytes_of(message: &NewMessage) -> usize {
     let NewMessage { key, body, headers, group, deduplication_id, .. } = message;
     let own = OWN_HEADERS_BYTES + group.len() + deduplication_id.len();

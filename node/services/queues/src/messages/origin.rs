@@ -26,7 +26,6 @@ type Route = (String, Vec<String>);
 /// consumer failed it, or else the last other queue that dead-lettered it. Consumers come first,
 /// because delay and retry queues also dead-letter their messages. A kept message returns to
 /// `queue` itself.
-#[must_use]
 pub fn origin(headers: &[Header], queue: &str) -> Option<String> {
     if text(headers, KEPT).is_some() {
         return Some(queue.to_owned());

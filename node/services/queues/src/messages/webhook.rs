@@ -21,20 +21,17 @@ pub const QUALIFIED: &str = "kontiki.dlq.qualified";
 
 /// Whether a consumer id has the form `link-NAME-XXXXXXXX` of a push link. A request field cannot
 /// replace this: links of 0.2.0 would not set it, so their upgrade would change the ids of retries.
-#[must_use]
 pub fn is_link(consumer: &str) -> bool {
     let random = consumer.strip_prefix("link-").and_then(|rest| rest.rsplit_once('-'));
     random.is_some_and(|(_, it)| it.len() == 8 && it.bytes().all(|it| it.is_ascii_hexdigit()))
 }
 
 /// Returns the suffix of the qualified ids of data that originated in this cluster.
-#[must_use]
 pub fn suffix(origin_id: &str) -> String {
     format!("_{:016x}", group_hash(origin_id))
 }
 
 /// Returns the header with a qualified id. A link uses the first header of that name.
-#[must_use]
 pub fn header(record: &Record, id: &str, is_qualified: bool, suffix: &str) -> Option<Header> {
     let first = record.headers.last(MESSAGE_ID);
     let (id, is_qualified) = match first.as_deref().and_then(|it| str::from_utf8(it).ok()) {

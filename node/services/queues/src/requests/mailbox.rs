@@ -20,7 +20,6 @@ pub struct Mailbox {
 
 impl Mailbox {
     /// Returns the address to use as `reply_to`.
-    #[must_use]
     pub fn address(&self) -> String {
         Address::Caller { node: self.queues.node.id, token: self.token }.to_string()
     }

@@ -113,7 +113,6 @@ impl Queues {
     }
 
     /// Returns a queue's leases by consumer key, if this node leads it and can read them.
-    #[must_use]
     pub fn holders(&self, name: &str) -> Option<BTreeMap<u64, Holder>> {
         let (location, _) = self.queue(name).ok()?;
         let shard = self.node.raft.shard(location.shard).filter(kontiki_shards::is_ready_leader)?;

@@ -48,7 +48,6 @@ pub struct Trend(pub(crate) Vec<Sample>);
 
 impl Trend {
     /// Returns a trend whose only value is an unchanging number of available messages.
-    #[must_use]
     pub fn constant(available: u64) -> Self {
         Self(vec![(0, [0, 0, 0, available, 0])])
     }
@@ -58,20 +57,17 @@ impl Trend {
     }
 
     /// Returns the time of the current values, in milliseconds since 1970; 0 if unknown.
-    #[must_use]
     pub fn time_ms(&self) -> i64 {
         self.0.last().map_or(0, |(time_ms, _)| *time_ms)
     }
 
     /// Returns the current value.
-    #[must_use]
     pub fn current(&self, series: Series) -> u64 {
         self.at(series, i64::MAX)
     }
 
     /// Returns the value at a past time. It is exact at multiples of 5 seconds within the last
     /// minute, and at whole minutes within the last ten.
-    #[must_use]
     pub fn at(&self, series: Series, time_ms: i64) -> u64 {
         // Each change is preceded by a sample, so nothing changed between this time and the next
         // sample.
@@ -80,7 +76,6 @@ impl Trend {
     }
 
     /// Returns the change per second over the last five to six seconds.
-    #[must_use]
     pub fn rate(&self, series: Series) -> f64 {
         let now_ms = self.time_ms();
         let start_ms = round_down(now_ms, SECOND_MS) - RATE_WINDOW_MS;

@@ -63,7 +63,6 @@ impl Redrive {
         ["kontiki.dlq.original-id", "kontiki.dlq.original-queue", "kontiki.dlq.original-sent-at"];
 
     /// Whether the redrive changes headers other than those that dead-lettering has added.
-    #[must_use]
     pub fn changes_messages(&self) -> bool {
         !self.set_headers.is_empty()
             || self.remove_headers.iter().any(|name| !name.starts_with(REMOVABLE))
@@ -223,7 +222,6 @@ impl Queues {
 
 impl RedriveHandle {
     /// Returns the redrive's number.
-    #[must_use]
     pub fn number(&self) -> u64 {
         self.number
     }

@@ -62,7 +62,6 @@ impl PublishAttempt {
     }
 
     /// Returns the attempt that follows this one, whose calls must all have completed.
-    #[must_use]
     pub fn retry(&self) -> Arc<Self> {
         let mut earlier = self.earlier.clone();
         earlier.append(&mut self.lock().unfinished);

@@ -44,7 +44,6 @@ impl Destination {
 
     /// Returns the demand of all messages that a unit of work has for this destination; `None` if
     /// it has no `send_rate_max`.
-    #[must_use]
     pub fn rate_demand<'a>(
         &self,
         messages: impl IntoIterator<Item = &'a NewMessage>,
@@ -101,7 +100,6 @@ impl Queues {
 
     /// Returns the results of the `count` messages of a stored batch, and adds them to this node's
     /// metrics. `bytes` is the size of their keys and bodies.
-    #[must_use]
     pub fn finish_enqueue(
         &self,
         location: PartitionLocation,

@@ -108,7 +108,6 @@ pub struct PartitionRebalance {
 
 impl MoveReport {
     /// Whether an operator has canceled the move.
-    #[must_use]
     pub fn is_canceled_by_operator(&self) -> bool {
         matches!(&self.state, MoveState::Canceled(reason) if reason == OPERATOR_REASON)
     }
@@ -215,7 +214,6 @@ impl Topics {
     }
 
     /// Returns the unfinished moves in this node's copy of the catalog, without their progress.
-    #[must_use]
     pub fn unfinished_moves(&self) -> Vec<MoveReport> {
         self.node.catalog.read(|catalog| {
             catalog.unfinished_moves().filter_map(|(id, _)| MoveReport::last(catalog, id)).collect()

@@ -135,7 +135,6 @@ fn group(key: &[u8]) -> String {
 
 /// Whether a feed copied the message with these headers from `topic`. Clients cannot set the
 /// header that names it.
-#[must_use]
 pub fn is_copied_from(topic: &str, headers: &[Header]) -> bool {
     let source = headers.iter().rfind(|header| header.name == TOPIC);
     source.is_some_and(|header| header.value.as_deref() == Some(topic.as_bytes()))
@@ -143,7 +142,6 @@ pub fn is_copied_from(topic: &str, headers: &[Header]) -> bool {
 
 /// Returns the event that a feed copied into a message. The position and time are 0 if the message
 /// does not come from a feed.
-#[must_use]
 pub fn event_of(key: Option<&[u8]>, body: Bytes, headers: &[Header]) -> Event {
     let text = |name: &str| header_text(headers, name);
     let offset = text(OFFSET).and_then(|text| text.parse::<u64>().ok());
@@ -170,7 +168,6 @@ pub struct Origin {
 
 impl Origin {
     /// Returns the origin of a message, which is empty unless a feed has copied it.
-    #[must_use]
     pub fn of(key: Option<&[u8]>, stored: &[Header]) -> Self {
         if header_text(stored, TOPIC).is_none() {
             return Self::default();

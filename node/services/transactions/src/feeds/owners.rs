@@ -30,7 +30,6 @@ impl fmt::Display for OwnerDenial {
 }
 
 /// Returns the feeds that are paused because of their owners, by name.
-#[must_use]
 pub fn denied_feeds(catalog: &Catalog) -> BTreeMap<String, OwnerDenial> {
     let (access, mut by_owner) = (catalog.access(), BTreeMap::new());
     let mut denied = BTreeMap::new();

@@ -9,7 +9,6 @@ use crate::rejection::Rejection;
 impl Catalog {
     /// Returns the outcome of [`apply`](Self::apply) for a declaration of something that exists.
     /// `None` means that the command may change the catalog, or may be invalid.
-    #[must_use]
     #[allow(clippy::wildcard_enum_match_arm, reason = "`None` is correct for every command")]
     pub fn outcome_of_repeat(&self, command: &Command) -> Option<Result<Reply, Rejection>> {
         restore::check(self, command).ok()?;

@@ -181,7 +181,6 @@ impl Catalog {
 
     /// Returns the users that a token or certificate must not reach after the pending restore,
     /// which at this feature level does not mark them itself.
-    #[must_use]
     pub fn unmarked_local_users(&self) -> Vec<String> {
         let pending = self.restoring.as_ref().filter(|_| !self.marks_lost_passwords());
         let rows = pending.into_iter().flat_map(|it| &it.parts).flatten();

@@ -24,7 +24,6 @@ macro_rules! choices {
             pub const ALL: &[Self] = &[$(Self::$variant,)*];
 
             /// Returns the name used in APIs and output.
-            #[must_use]
             pub fn name(self) -> &'static str {
                 match self {
                     $(Self::$variant => $name,)*
@@ -32,7 +31,6 @@ macro_rules! choices {
             }
 
             /// Returns the variant with the given name, in upper or lower case.
-            #[must_use]
             pub fn from_name(name: &str) -> Option<Self> {
                 Self::ALL.iter().copied().find(|one| one.name().eq_ignore_ascii_case(name))
             }
@@ -99,7 +97,6 @@ pub struct Config {
 
 impl Config {
     /// Whether any setting other than the mode is set.
-    #[must_use]
     pub fn has_settings(&self) -> bool {
         self.compatibility.is_some() || self.normalize.is_some() || self.contract.is_some()
     }
@@ -137,7 +134,6 @@ pub struct Configs {
 
 impl Configs {
     /// Combines the settings of one level with those that it inherits.
-    #[must_use]
     pub fn new(own: Config, inherited: &Config, last_id: u32) -> Self {
         let compatibility = own.compatibility.or(inherited.compatibility);
         let overriding = inherited.mode.filter(|mode| *mode == Mode::ReadOnlyOverride);

@@ -12,7 +12,6 @@ use super::rows::SchemaId;
 use crate::catalog::FeatureLevel;
 
 /// Returns the context with which a name starts, such as `:.a:`.
-#[must_use]
 pub fn context_prefix(name: &str) -> Option<&str> {
     let length = name.strip_prefix(":.")?.find(':').filter(|length| *length > 0)?;
     Some(&name[..length + ":.:".len()])

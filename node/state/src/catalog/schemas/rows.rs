@@ -92,7 +92,6 @@ pub struct Definition {
 
 impl Definition {
     /// Returns the bytes that the schema counts toward the registry's limit.
-    #[must_use]
     pub fn bytes(&self) -> usize {
         let of = |one: &Reference| REFERENCE_BYTES + one.name.len() + 2 * one.subject.len();
         let references: usize = self.references.iter().map(of).sum();
@@ -119,7 +118,6 @@ pub struct Schema {
 
 impl Schema {
     /// Returns the id with its context.
-    #[must_use]
     pub fn schema_id(&self) -> SchemaId {
         SchemaId { id: self.id, context: self.context.clone() }
     }
@@ -153,13 +151,11 @@ pub struct Version {
 
 impl Version {
     /// Returns the id of its schema, with the context.
-    #[must_use]
     pub fn schema_id(&self) -> SchemaId {
         SchemaId { id: self.id, context: self.context.clone() }
     }
 
     /// Returns the subject's name without the context.
-    #[must_use]
     pub fn local_name(&self) -> &str {
         let prefix = self.context.as_deref().unwrap_or_default();
         self.subject.strip_prefix(prefix).unwrap_or(&self.subject)

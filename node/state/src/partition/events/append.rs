@@ -171,14 +171,12 @@ fn age_check_ms(row: &StreamRow, time_ms: i64) -> Option<i64> {
 
 /// Returns the first cleanup time after `time_ms`. A command therefore never writes a cleanup row
 /// whose time has come, which a cleanup in progress could delete unseen.
-#[must_use]
 pub fn cleanup_time(time_ms: i64) -> u64 {
     (time_ms.max(0).cast_unsigned() / CLEANUP_INTERVAL_MS + 1) * CLEANUP_INTERVAL_MS
 }
 
 /// Returns the id that a stream's subscribers watch, so that appends to other streams do not wake
 /// them. A collision only causes a needless wake-up.
-#[must_use]
 pub fn watch_id(store: PartitionId, stream: &str) -> PartitionId {
     let hash = crc32c::crc32c_append(crc32c::crc32c(&store.0.to_be_bytes()), stream.as_bytes());
     PartitionId((u64::MAX << 32) | u64::from(hash))

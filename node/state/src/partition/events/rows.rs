@@ -66,7 +66,6 @@ pub struct StreamRow {
 impl StreamRow {
     /// Returns the lowest revision that is not hidden by a count, a truncation or a deletion. Of a
     /// tombstoned stream, only the tombstone remains.
-    #[must_use]
     pub fn first_visible(&self) -> u64 {
         if self.status == StreamStatus::Tombstoned {
             return self.count.saturating_sub(1);
@@ -76,13 +75,11 @@ impl StreamRow {
     }
 
     /// Whether the event with this revision and append time is hidden at `now_ms`.
-    #[must_use]
     pub fn hides(&self, revision: u64, time_ms: i64, now_ms: i64) -> bool {
         revision < self.first_visible() || self.expiry_ms(time_ms).is_some_and(|at| at <= now_ms)
     }
 
     /// Returns the time from which the age limit hides an event that was appended at `time_ms`.
-    #[must_use]
     pub fn expiry_ms(&self, time_ms: i64) -> Option<i64> {
         let has_limit = self.age_ms_max != 0 && self.status != StreamStatus::Tombstoned;
         has_limit.then(|| time_ms.saturating_add_unsigned(self.age_ms_max))
@@ -159,7 +156,6 @@ pub struct RemovedRow {
 
 impl RemovedRow {
     /// Whether an event that the row stands for may have had this tag.
-    #[must_use]
     pub fn may_have_tag(&self, tag: &str) -> bool {
         self.tag_hashes.as_ref().is_none_or(|hashes| hashes.contains(&tag_hash(tag)))
     }

@@ -48,14 +48,12 @@ pub struct RowChange {
 
 impl IndexLookups {
     /// Returns a command that changes nothing yet.
-    #[must_use]
     pub fn new(partition: PartitionId, expected: LookupProgress) -> Self {
         let LookupProgress { next, pruned_to, .. } = expected;
         Self { partition, expected, next, pruned_to, changes: Vec::new() }
     }
 
     /// Returns the index's progress after the command.
-    #[must_use]
     pub fn progress(&self) -> LookupProgress {
         LookupProgress { next: self.next, pruned_to: self.pruned_to, ..self.expected }
     }

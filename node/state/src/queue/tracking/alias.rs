@@ -11,7 +11,6 @@ pub struct Alias(#[cbor(n(0), with = "minicbor::bytes")] pub [u8; 16]);
 
 /// Returns the alias for the text of an id. A collision only adds a message to a search result,
 /// which its sender could also achieve by reusing the id.
-#[must_use]
 pub fn alias_of(id: &[u8]) -> Alias {
     Alias(Md5::digest(id).into())
 }
@@ -19,7 +18,6 @@ pub fn alias_of(id: &[u8]) -> Alias {
 /// Returns the alias for an id that a queue gave to a message. It holds that queue and offset, so
 /// that a search can follow a moved message backward, and two bytes of the digest distinguish its
 /// era. It differs from [`alias_of`] the same text, which a sender may have chosen.
-#[must_use]
 pub fn native_alias(id: &[u8]) -> Alias {
     let Alias(mut alias) = alias_of(id);
     if let Some((queue, offset)) = parse_native(id) {
@@ -40,7 +38,6 @@ fn parse_native(id: &[u8]) -> Option<(u64, u64)> {
 
 /// Returns the alias for the `MessageId` that the SQS gateway derives from a message's own id: a
 /// version 3 UUID. `cluster` is the cluster's origin id.
-#[must_use]
 pub fn sqs_alias(cluster: &str, message_id: &[u8]) -> Alias {
     let digest = Md5::new().chain_update(cluster).chain_update([0]).chain_update(message_id);
     let mut uuid: [u8; 16] = digest.finalize().into();
@@ -52,14 +49,12 @@ pub fn sqs_alias(cluster: &str, message_id: &[u8]) -> Alias {
 impl Alias {
     /// Returns the queue and offset in a [`native_alias`]. For any other alias they are
     /// meaningless, so the caller compares it with the alias for the id that they give.
-    #[must_use]
     pub fn native(&self) -> (PartitionId, Offset) {
         let number = |bytes: &[u8]| bytes.iter().fold(0, |sum, byte| (sum << 8) | u64::from(*byte));
         (PartitionId(number(&self.0[..8])), Offset(number(&self.0[8..14])))
     }
 
     /// Returns the alias for a UUID in its usual form, with hyphens and in lower case.
-    #[must_use]
     pub fn of_uuid(uuid: [u8; 16]) -> Self {
         let mut text = format!("{:032x}", u128::from_be_bytes(uuid));
         for at in [20, 16, 12, 8] {

@@ -89,13 +89,11 @@ pub struct Bucket {
 
 impl Bucket {
     /// Returns the bucket with only this message.
-    #[must_use]
     pub fn of(offset: Offset) -> Self {
         Self { first: page::bucket_of(offset), messages: page::bit_of(offset) }
     }
 
     /// Groups messages by bucket.
-    #[must_use]
     pub fn group(offsets: impl IntoIterator<Item = Offset>) -> Vec<Self> {
         let mut masks: BTreeMap<Offset, u64> = BTreeMap::new();
         for offset in offsets {

@@ -71,7 +71,6 @@ impl Step {
     pub(crate) const DUPLICATE: &str = "duplicate";
 
     /// Whether the queue dropped the message as a duplicate. This is its only step.
-    #[must_use]
     pub fn is_duplicate(&self) -> bool {
         self.kind == StepKind::Dropped && self.reason == Self::DUPLICATE
     }

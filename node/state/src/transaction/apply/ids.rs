@@ -22,7 +22,6 @@ const SCAN_ENTRIES: usize = 128;
 
 impl Totals {
     /// Whether [`Step::ExpireIds`](crate::transaction::Step::ExpireIds) may have work at `now_ms`.
-    #[must_use]
     pub fn is_id_expiry_due(&self, now_ms: i64, expiry_ms: i64, ids_max: u64) -> bool {
         let first_use_ms = self.next_id_ms.unwrap_or(0) - ID_USE_OFFSET_MS;
         self.transactional_ids > ids_max

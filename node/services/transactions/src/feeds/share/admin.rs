@@ -165,13 +165,11 @@ fn ignore<T>(kind: Kind, result: Result<T, Error>) -> Result<(), Error> {
 
 impl Feeds {
     /// Returns the effective configs of a share group.
-    #[must_use]
     pub fn share_settings(&self, group: &str) -> Settings {
         self.node.catalog.read(|catalog| Settings::of(catalog, group))
     }
 
     /// Whether this node's catalog has a feed or queue of a share group with this name.
-    #[must_use]
     pub fn has_shares(&self, group: &str) -> bool {
         let prefix = names::group_prefix(group);
         self.node.catalog.read(|catalog| {

@@ -147,7 +147,6 @@ fn is_transient(error: &Error) -> bool {
 
 impl Feeds {
     /// Creates a member's consumer. `recipient` describes it in the histories of messages.
-    #[must_use]
     pub fn share_consumer(self: &Arc<Self>, group: &str, recipient: Recipient) -> Arc<Consumer> {
         let (feeds, group, slots) = (Arc::clone(self), group.to_owned(), Mutex::default());
         let (received, lingering, has_warned) = Default::default();
@@ -157,7 +156,6 @@ impl Feeds {
 
 impl Consumer {
     /// Returns the name of the member's group.
-    #[must_use]
     pub fn group(&self) -> &str {
         &self.group
     }

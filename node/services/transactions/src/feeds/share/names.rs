@@ -40,7 +40,6 @@ pub struct QueueNames {
 
 impl QueueNames {
     /// Returns the names, whether or not the queues exist.
-    #[must_use]
     pub fn of(group: &str, topic: &Topic, partition: u32) -> Self {
         let prefix = topic_prefix(group, topic);
         Self { waiting: format!("{prefix}{partition}"), failed: format!("{prefix}failed") }

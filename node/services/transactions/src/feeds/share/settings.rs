@@ -16,7 +16,6 @@ pub enum OffsetReset {
 
 impl OffsetReset {
     /// Parses `earliest`, `latest`, or `by_duration:` and an ISO 8601 duration in days or less.
-    #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let Some(duration) = text.strip_prefix("by_duration:") else {
             return [("earliest", Self::Earliest), ("latest", Self::Latest)]
