@@ -152,9 +152,6 @@ impl ShardCopy {
     }
 
     /// Returns the size of the rows in `keys`, if they are those of a part with this digest.
-    ///
-    /// # Errors
-    /// Storage errors.
     pub fn unchanged_bytes(&self, keys: KeyRange, digest: &[u8]) -> Result<Option<u64>, Error> {
         range::unchanged_bytes(self.live.view.as_ref(), self.live.space, keys, digest)
     }
@@ -170,9 +167,6 @@ pub struct CopyRows(RowReader);
 
 impl CopyRows {
     /// Returns the next rows; empty at the end.
-    ///
-    /// # Errors
-    /// Storage errors.
     pub fn next_part(&mut self) -> Result<Vec<Row>, Error> {
         loop {
             let mut part = self.0.next_part()?;

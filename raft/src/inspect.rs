@@ -35,9 +35,6 @@ pub struct StateSummary {
 const ALL: ScanLimit = ScanLimit { rows: usize::MAX, bytes: usize::MAX };
 
 /// Lists the replicas stored in an engine.
-///
-/// # Errors
-/// Storage errors, or a row that fails to decode.
 pub fn replicas(view: &dyn View) -> Result<Vec<(ShardId, ReplicaId)>, Error> {
     let rows = view.scan(Family::State, key::replicas(), Order::Forward, ALL)?;
     let decode = |(row_key, value): (bytes::Bytes, bytes::Bytes)| {
@@ -51,9 +48,6 @@ pub fn replicas(view: &dyn View) -> Result<Vec<(ShardId, ReplicaId)>, Error> {
 }
 
 /// Returns all stored log entries of a shard.
-///
-/// # Errors
-/// Storage errors, or a row that fails to decode.
 pub fn log(view: &dyn View, shard: ShardId) -> Result<Vec<LogEntry>, Error> {
     let range = key::raft_entries(shard, 0, u64::MAX);
     let rows = view.scan(Family::Log, range, Order::Forward, ALL)?;
@@ -67,9 +61,6 @@ pub fn log(view: &dyn View, shard: ShardId) -> Result<Vec<LogEntry>, Error> {
 }
 
 /// Returns a summary of a shard's state machine; all zeros if the replica is incomplete.
-///
-/// # Errors
-/// Storage errors, or a row that fails to decode.
 pub fn state(view: &dyn View, shard: ShardId) -> Result<StateSummary, Error> {
     let space = current_space(view, shard)?;
     let applied = view.get(Family::State, &key::applied(space))?;

@@ -145,9 +145,6 @@ impl NodeInner {
 impl RaftNode {
     /// Creates the node without starting any replica. Run the returned [`Committer`], which writes
     /// the Raft logs, before opening one.
-    ///
-    /// # Errors
-    /// A setting is invalid.
     pub fn start(start: RaftNodeConfig) -> Result<(Self, Committer), StartError> {
         start.options.validate()?;
         let RaftNodeConfig { node, options, engine, payloads, accounting, dialer, .. } = start;

@@ -198,9 +198,6 @@ fn rule(
 
 impl Options {
     /// Checks every setting.
-    ///
-    /// # Errors
-    /// The first invalid setting, with the rule that it violates.
     pub fn validate(&self) -> Result<(), InvalidOption> {
         rule(
             self.round_trip_ms_max <= 800,

@@ -40,9 +40,6 @@ pub trait GapHandler: Send + Sync {
     fn can_fill(&self, space: Space, gaps: &[KeyRange]) -> bool;
 
     /// Copies the rows in the gaps that point reads can reach in the damaged store `source`.
-    ///
-    /// # Errors
-    /// Storage errors.
     fn keep_readable(
         &self,
         source: &dyn View,

@@ -192,9 +192,6 @@ impl Cluster {
 
     /// Advances simulated time by one millisecond, stops nodes that have hit a fatal error, and
     /// starts nodes whose start time has come.
-    ///
-    /// # Errors
-    /// Fails if a client has failed.
     pub fn step(&mut self) -> Result<(), String> {
         let now = self.sim.elapsed() + TICK;
         crate::entropy::set_now(now);

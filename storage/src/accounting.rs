@@ -23,9 +23,6 @@ const DELETE_ROWS: usize = 1_024;
 type LiveBytes = BTreeMap<(SegmentId, Space), u64>;
 
 /// Returns the key range that holds a shard's current state rows.
-///
-/// # Errors
-/// Storage errors.
 pub fn current_space(view: &dyn View, shard: ShardId) -> Result<Space, Error> {
     let generation = match view.get(Family::State, &key::generation(shard))? {
         None => key::FIRST_GENERATION,
@@ -57,9 +54,6 @@ pub struct Relocation {
 
 impl Accounting {
     /// Loads the live byte totals from the engine.
-    ///
-    /// # Errors
-    /// Storage errors.
     pub fn open(view: &dyn View) -> Result<Self, Error> {
         let mut live = LiveBytes::new();
         let mut range = key::segments_live();
@@ -113,9 +107,6 @@ impl Accounting {
     /// Writes a batch, and records which payloads it starts or stops using. They must all belong to
     /// `space`, the key range of one shard's state. Calls for the same `space` must not run
     /// concurrently.
-    ///
-    /// # Errors
-    /// Same as [`Engine::write`].
     ///
     /// # Panics
     /// If more bytes are released than were acquired, which means a payload was released twice.
@@ -173,9 +164,6 @@ impl Accounting {
     /// bytes moved. Rows that changed since the copy are skipped. Does nothing if `space` is no
     /// longer the shard's current key range. Must not run concurrently with writes to `space`,
     /// except its deletion.
-    ///
-    /// # Errors
-    /// Same as [`Engine::write`].
     pub fn relocate(
         &self,
         engine: &dyn Engine,
@@ -215,9 +203,6 @@ impl Accounting {
     /// Marks a segment's payloads at the offsets `dangling` as unused. They were still marked as in
     /// use because their rows were corrupt when deleted. If that leaves the segment unused, also
     /// removes its byte counters.
-    ///
-    /// # Errors
-    /// Same as [`Engine::write`].
     pub fn remove_dangling(
         &self,
         engine: &dyn Engine,
@@ -249,9 +234,6 @@ impl Accounting {
 
     /// Deletes one copy of a shard's state, a few rows at a time, and marks its payloads as unused.
     /// Can resume an interrupted deletion. Compaction frees the payloads of corrupt rows later.
-    ///
-    /// # Errors
-    /// Same as [`Engine::write`].
     pub fn delete_space(&self, engine: &dyn Engine, space: Space) -> Result<(), Error> {
         let limit = ScanLimit { rows: DELETE_ROWS, bytes: 4 << 20 };
         loop {

@@ -142,15 +142,9 @@ pub type Row = (Bytes, Bytes);
 /// a mutex that is held during reads with [`blocking::lock`](crate::blocking::lock).
 pub trait View: Send + Sync {
     /// Returns the value of a key, or `None` if it does not exist.
-    ///
-    /// # Errors
-    /// I/O errors and corruption.
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, Error>;
 
     /// Returns the rows of a range in the given order, up to a limit.
-    ///
-    /// # Errors
-    /// I/O errors and corruption.
     fn scan(
         &self,
         family: Family,

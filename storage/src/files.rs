@@ -161,9 +161,6 @@ impl Files {
 
     /// Like [`read`](Payloads::read), but a failure has no effect on the store, and the read is not
     /// measured.
-    ///
-    /// # Errors
-    /// As for `read`.
     pub fn peek(&self, at: PayloadLocation) -> Result<Bytes, Error> {
         self.loader.read_blocking(at)
     }

@@ -218,9 +218,6 @@ pub fn encode_generation(generation: u32) -> Bytes {
 }
 
 /// Decodes the output of [`encode_generation`].
-///
-/// # Errors
-/// [`Error::Corrupt`].
 pub fn decode_generation(value: &[u8]) -> Result<u32, Error> {
     match value {
         [VERSION, number @ ..] if number.len() == 4 => {

@@ -45,9 +45,6 @@ impl Disk {
 
     /// Opens the segment files as a starting node does: restores the journaled payloads, recovers
     /// the segments, and starts a new one.
-    ///
-    /// # Errors
-    /// As for [`Files::restore`].
     pub fn open_files(&self, options: Options) -> Result<Arc<Files>, Error> {
         let journaled = crate::journaled::read(&self.view())?;
         let (epoch, key) = {

@@ -163,9 +163,6 @@ pub trait Payloads: Send + Sync {
     /// Removes a segment that is closed and no longer referenced. Returns false, and keeps the
     /// segment, if a [`SegmentPin`] still protects it, or if too many earlier removals are still
     /// freeing their space.
-    ///
-    /// # Errors
-    /// I/O errors.
     fn remove(&self, segment: SegmentId) -> Result<bool, Error>;
 
     /// Returns the failure that poisoned the store, if any. Does no I/O.

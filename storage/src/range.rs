@@ -88,9 +88,6 @@ fn row_digest(row: &Row) -> Summary {
 }
 
 /// Returns the first rows of `range` with their full keys, and removes them from the range.
-///
-/// # Errors
-/// Storage errors.
 pub fn take_rows(
     view: &dyn View,
     space: Space,
@@ -112,9 +109,6 @@ pub fn take_rows(
 
 /// Divides the start of `range` into ranges without gaps, and summarizes each. Stops after about
 /// `page_bytes` of rows; otherwise the last range ends where `range` does.
-///
-/// # Errors
-/// Storage errors.
 pub fn range_digests(
     view: &dyn View,
     space: Space,
@@ -135,9 +129,6 @@ pub fn range_digests(
 }
 
 /// Summarizes each row of a range that [`range_digests`] returned for the same view.
-///
-/// # Errors
-/// Storage errors.
 pub fn row_digests(
     view: &dyn View,
     space: Space,
@@ -158,9 +149,6 @@ pub enum Comparison {
 }
 
 /// Compares a range with the source's summary. Reads at most one row more than the source has.
-///
-/// # Errors
-/// Storage errors.
 pub fn compare(
     view: &dyn View,
     space: Space,
@@ -196,9 +184,6 @@ pub fn backup_digest<'a>(
 
 /// Returns the size of the rows to back up in `range`, if they have this [`backup_digest`]. Stops
 /// once the range has more rows than the digest.
-///
-/// # Errors
-/// Storage errors.
 pub fn unchanged_bytes(
     view: &dyn View,
     space: Space,
@@ -219,9 +204,6 @@ pub fn unchanged_bytes(
 /// Removes the rows that are not in `source`, which is ordered by key, from the start of `range`,
 /// and releases their payloads. Shortens the range by the examined part, and returns the indexes in
 /// `source` of the rows that it kept. Must not run concurrently with other writes to `space`.
-///
-/// # Errors
-/// Storage errors.
 pub fn prune(
     engine: &dyn Engine,
     accounting: &Accounting,

@@ -24,9 +24,6 @@ pub struct DiskSpace {
 
 impl DiskSpace {
     /// Measures the file system of `file`.
-    ///
-    /// # Errors
-    /// The system call fails.
     pub fn of(file: &File) -> io::Result<Self> {
         let stat = rustix::fs::fstatvfs(file)?;
         let total = stat.f_blocks.saturating_sub(stat.f_bfree.saturating_sub(stat.f_bavail));
@@ -41,9 +38,6 @@ pub struct SpaceCache(Mutex<Option<(Instant, DiskSpace)>>);
 
 impl SpaceCache {
     /// Returns a recent measurement of ample space, or else the result of `measure`.
-    ///
-    /// # Errors
-    /// Those of `measure`.
     pub fn get<E>(&self, measure: impl FnOnce() -> Result<DiskSpace, E>) -> Result<DiskSpace, E> {
         let lock = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let now = Instant::now();

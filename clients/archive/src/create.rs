@@ -144,9 +144,6 @@ async fn unless<T>(
 }
 
 /// Tells the cluster that a backup is complete, for its metrics.
-///
-/// # Errors
-/// The cluster is unreachable.
 pub async fn record(admin: &Admin, manifest: &Manifest) -> Result<(), Error> {
     let request = v1::RecordBackupRequest { time_ms: manifest.time_ms };
     admin.record_backup(request).await?;

@@ -16,9 +16,6 @@ const NAMED_MAX: usize = 20;
 const CONCURRENCY: usize = 16;
 
 /// Returns all pages of the running periods as one.
-///
-/// # Errors
-/// The cluster is unavailable.
 pub async fn describe(admin: &Admin) -> Result<DescribeGraceResponse, Error> {
     let mut periods: Vec<GracePeriod> = Vec::new();
     loop {
@@ -36,9 +33,6 @@ pub async fn describe(admin: &Admin) -> Result<DescribeGraceResponse, Error> {
 
 /// Returns the lines to print after a restore or promotion of `topics`, or of the whole cluster.
 /// With `allow_expiry`, ends their grace period.
-///
-/// # Errors
-/// The period could not be ended.
 pub async fn conclude(
     admin: &Admin,
     topics: Option<&[String]>,

@@ -117,9 +117,6 @@ pub(crate) async fn latest_ms(target: &Target, contents: &Contents) -> Result<Op
 
 /// Lists all backups in a directory or bucket, oldest first, including incomplete and corrupt ones.
 /// Their manifests have totals instead of files. A fenced cluster's backup is as old as its fence.
-///
-/// # Errors
-/// The target can't be listed.
 pub async fn list(target: &Target) -> Result<Vec<ListedBackup>, Error> {
     Ok(order_by_data(inspect_all(target, &Contents::read(target).await?).await?))
 }

@@ -38,9 +38,6 @@ pub async fn create(
 }
 
 /// Returns the state of a standby.
-///
-/// # Errors
-/// The cluster is unavailable.
 pub async fn describe(standby: &Admin) -> Result<State, Error> {
     Ok(standby.describe_standby(v1::DescribeStandbyRequest::default()).await?)
 }
@@ -67,9 +64,6 @@ pub async fn catch_up(
 
 /// Like [`catch_up`], for a caller that has just made `created`. That backup counts as new even if
 /// a slow clock has dated it before the standby's.
-///
-/// # Errors
-/// As [`catch_up`].
 pub async fn catch_up_to(
     standby: &Admin,
     target: &Target,

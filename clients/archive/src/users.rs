@@ -4,9 +4,6 @@ use kontiki_client::v1::{ListUsersRequest, UserDescription, UserOrigin};
 use kontiki_client::{Admin, Error};
 
 /// Returns all users of the cluster, sorted by name.
-///
-/// # Errors
-/// The cluster is unavailable, or denies the listing.
 pub async fn all(admin: &Admin) -> Result<Vec<UserDescription>, Error> {
     let mut users: Vec<UserDescription> = Vec::new();
     loop {

@@ -183,9 +183,6 @@ impl Links {
 
     /// Returns the status of each link: from the running process, or else from the clusters.
     /// The checks of its promotion can take up to `limit`.
-    ///
-    /// # Errors
-    /// A file of the port is unusable.
     pub async fn status(&self, limit: Duration) -> Result<Vec<Status>, Error> {
         let statuses = self.links.iter().map(|link| {
             Box::pin(

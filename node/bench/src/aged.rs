@@ -112,9 +112,6 @@ impl AgedArgs {
 
     /// Runs a long history of activity on the second cluster, then compares its performance with
     /// the first. Calls `progress` once per phase.
-    ///
-    /// # Errors
-    /// Fails if a request to either cluster fails.
     pub async fn run(
         &self,
         clusters: [&Target; 2],

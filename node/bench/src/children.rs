@@ -24,9 +24,6 @@ pub struct Children {
 
 impl Children {
     /// Creates an empty set of processes with a new directory under `dir`.
-    ///
-    /// # Errors
-    /// Fails if the directory cannot be created.
     pub fn new_in(dir: &Path, name: &str) -> anyhow::Result<Self> {
         let directory = dir.join(format!(".kontiki-peers-{}-{name}", std::process::id()));
         fs::create_dir_all(&directory)
@@ -42,9 +39,6 @@ impl Children {
 
     /// Starts a program with its output redirected to `{name}.log`. The program gets its own
     /// process group, so that its descendants can be killed with it.
-    ///
-    /// # Errors
-    /// Fails if the program cannot be started.
     pub fn start(
         &mut self,
         name: &str,

@@ -182,9 +182,6 @@ enum Workload {
 }
 
 /// Runs a workload and prints the results.
-///
-/// # Errors
-/// Fails if the cluster does not start or the disk is not writable.
 pub async fn run(mut args: BenchArgs, environment: Environment) -> anyhow::Result<()> {
     if profile::IS_DEVELOPMENT {
         eprintln!("warning: {}", profile::DEVELOPMENT_NOTICE);

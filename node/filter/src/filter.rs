@@ -94,10 +94,6 @@ impl Filter {
     }
 
     /// Like [`cel`](Self::cel), with the further function [`search("text")`](Self::search).
-    ///
-    /// # Errors
-    ///
-    /// As [`cel`](Self::cel).
     pub fn cel_for_scan(text: &str) -> Result<Self, FilterError> {
         Ok(Self::of_expression(text.to_owned(), Expression::compile(text)?))
     }

@@ -123,9 +123,6 @@ impl AcceptOptions {
 
 impl Acceptor {
     /// Listens on `host:port`. `name` is the `listener` label of the metrics.
-    ///
-    /// # Errors
-    /// The address cannot be resolved or is in use.
     pub async fn bind(
         name: &str,
         address: &str,

@@ -15,9 +15,6 @@ pub struct InvalidOption {
 }
 
 /// Checks that settings are within their ranges. Each entry is (name, value, minimum, maximum).
-///
-/// # Errors
-/// Names the first setting that is out of range.
 pub fn check_ranges(
     section: &'static str,
     rows: &[(&'static str, u64, u64, u64)],

@@ -29,9 +29,6 @@ pub struct LocalTls {
 
 impl LocalTls {
     /// Generates the certificates in a directory.
-    ///
-    /// # Errors
-    /// A file cannot be read or written.
     pub fn generate(dir: &Path) -> anyhow::Result<Self> {
         let options = issue(dir)?;
         let files = [
@@ -56,9 +53,6 @@ fn certificate(dir: &Path) -> PathBuf {
 }
 
 /// Creates the CA if it does not exist, and issues a new certificate shared by all nodes.
-///
-/// # Errors
-/// A file cannot be read or written.
 pub(crate) fn issue(dir: &Path) -> anyhow::Result<TlsOptions> {
     fs::create_dir_all(dir).with_context(|| dir.display().to_string())?;
     let (authority, authority_key) = (certificate(dir), dir.join("authority.key"));

@@ -122,9 +122,6 @@ pub struct InvalidSetting {
 
 impl Config {
     /// Validates all settings.
-    ///
-    /// # Errors
-    /// Returns the first invalid setting.
     pub fn validate(&self) -> Result<(), InvalidSetting> {
         let joined = |section: &str, key: &str, reason: &str| InvalidSetting {
             key: format!("{section}.{key}"),

@@ -212,9 +212,6 @@ impl Router {
     /// Waits for the response to a batched call. At the deadline, it cancels the call unless the
     /// batcher has taken its `claim`. For a [queued](Admission::Queued) call, it then waits without
     /// a limit.
-    ///
-    /// # Errors
-    /// The call has failed or timed out.
     pub async fn batched_response<R>(
         &self,
         shard: ShardId,

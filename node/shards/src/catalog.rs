@@ -90,9 +90,6 @@ pub struct PartitionLocation {
 impl CatalogCopy {
     /// Creates an empty in-memory catalog. It is filled when this node's catalog replica opens, so
     /// that corrupt rows fail only that replica and not the node.
-    ///
-    /// # Errors
-    /// Storage fails.
     pub fn new(view: &dyn View) -> Result<Arc<Self>, Error> {
         // Start with an empty catalog by loading `generation` 0, under which nothing is ever
         // stored.

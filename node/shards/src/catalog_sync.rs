@@ -36,9 +36,6 @@ impl Node {
 
     /// Waits until this node's copy of the catalog includes every change that was acknowledged
     /// before this call.
-    ///
-    /// # Errors
-    /// No leader responded in time.
     #[boxed]
     pub async fn catalog_barrier(&self, deadline: Instant) -> Result<(), Error> {
         tokio::select! {
@@ -51,9 +48,6 @@ impl Node {
     }
 
     /// Brings the catalog copy up to date, then runs a closure on an active topic.
-    ///
-    /// # Errors
-    /// The topic does not exist, or the catalog is unavailable.
     pub async fn with_current_topic<T>(
         &self,
         name: &str,

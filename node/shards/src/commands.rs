@@ -45,9 +45,6 @@ impl Node {
     }
 
     /// Proposes a partition command to a shard, and returns the reply.
-    ///
-    /// # Errors
-    /// The command is rejected, or the shard is unavailable.
     #[boxed]
     pub async fn call_partitions(
         &self,
@@ -66,9 +63,6 @@ impl Node {
     }
 
     /// Proposes a partition command with the default deadline.
-    ///
-    /// # Errors
-    /// As [`call_partitions`](Self::call_partitions).
     pub async fn call_partitions_default(
         &self,
         shard: ShardId,
@@ -79,9 +73,6 @@ impl Node {
 
     /// Proposes a command to the catalog, and returns the reply. A repeated declaration takes no
     /// commit, but other nodes may still lack the original: see [`Self::sync_catalog_all`].
-    ///
-    /// # Errors
-    /// The command is rejected, or the catalog is unavailable.
     #[boxed]
     pub async fn call_catalog(
         &self,
@@ -109,9 +100,6 @@ impl Node {
     }
 
     /// Proposes a command to the catalog with explicit options.
-    ///
-    /// # Errors
-    /// As [`call_catalog`](Self::call_catalog).
     #[boxed]
     pub async fn call_catalog_with(
         &self,
@@ -196,9 +184,6 @@ impl Node {
     }
 
     /// Proposes a step of a backup restore to a data shard or the catalog. Idempotent.
-    ///
-    /// # Errors
-    /// The command is rejected, or the shard is unavailable.
     #[boxed]
     pub async fn call_restore(
         &self,
@@ -218,9 +203,6 @@ impl Node {
 
     /// Returns the end offset of each queue in a shard. Call it after the whole backup has been
     /// restored.
-    ///
-    /// # Errors
-    /// No leader responded in time.
     #[boxed]
     pub async fn call_queue_ends(
         &self,

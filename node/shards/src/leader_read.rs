@@ -282,9 +282,6 @@ pub fn absent_error(state: &PartitionState) -> Error {
 }
 
 /// Whether a partition was deleted for good: its row is gone, and its id cannot be used again.
-///
-/// # Errors
-/// Storage fails.
 pub fn is_purged(view: &dyn View, space: Space, id: PartitionId) -> StorageResult<bool> {
     // Read the minimum id for new partitions before the row. In the other order, a partition
     // created between the two reads could look deleted.

@@ -79,9 +79,6 @@ impl Node {
     }
 
     /// Like [`read_shard`](Self::read_shard), but follows the partition if it moves.
-    ///
-    /// # Errors
-    /// As `read_shard`.
     pub async fn read_partition<R: PeerRequest>(
         &self,
         location: PartitionLocation,
@@ -94,9 +91,6 @@ impl Node {
     }
 
     /// Like [`read_untyped`](Self::read_untyped), but follows the partition if it moves.
-    ///
-    /// # Errors
-    /// As `read_untyped`.
     pub async fn read_following(
         &self,
         location: PartitionLocation,

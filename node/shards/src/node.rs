@@ -138,9 +138,6 @@ pub struct ShutdownGuard {
 impl Node {
     /// Creates a node. The caller must run the returned [`Committer`], which writes and syncs the
     /// Raft logs, on a dedicated thread.
-    ///
-    /// # Errors
-    /// A setting is out of range, or storage fails.
     pub fn start(start: Start) -> Result<(Arc<Self>, Committer), StartError> {
         let Start { node, engine, payloads, dialer, options, .. } = start;
         options.validate()?;

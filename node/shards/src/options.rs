@@ -339,9 +339,6 @@ pub struct InvalidOption {
 
 impl Options {
     /// Checks every setting against its documented range.
-    ///
-    /// # Errors
-    /// The first setting that is out of range.
     pub fn validate(&self) -> Result<(), InvalidOption> {
         const ANY: u64 = u64::MAX;
         const MIB: u64 = 1 << 20;

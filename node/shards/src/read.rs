@@ -82,9 +82,6 @@ impl Node {
 
     /// The part of [`read`](Self::read) that is not compiled for each request type. Pass the
     /// response to [`PeerRequest::parse`].
-    ///
-    /// # Errors
-    /// As [`read`](Self::read).
     #[boxed]
     pub async fn read_untyped(
         &self,

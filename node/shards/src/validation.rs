@@ -68,9 +68,6 @@ impl<'a> Validation<'a> {
     }
 
     /// Like [`check`](Self::check), for headers that are part of an encoded batch.
-    ///
-    /// # Errors
-    /// As [`check`](Self::check).
     pub fn check_borrowed<'h>(
         &mut self,
         destinations: &[TopicId],

@@ -15,9 +15,6 @@ use kontiki_storage::{Error, Family, View};
 const SCAN_LIMIT: ScanLimit = ScanLimit { rows: 1_024, bytes: 4 << 20 };
 
 /// Returns the hash of all rows in `space`, the key range that holds one shard's state.
-///
-/// # Errors
-/// A storage error.
 pub fn state_hash(view: &dyn View, space: Space) -> Result<u64, Error> {
     let applied = key::applied(space);
     let mut hash = Fnv::default();

@@ -381,9 +381,6 @@ impl Progress {
     }
 
     /// Decodes the restore row of a shard.
-    ///
-    /// # Errors
-    /// The row is corrupt.
     pub fn decode(shard: ShardId, row: &[u8]) -> Result<Self, Error> {
         codec::decode(VERSION, row)
             .map_err(|error| Error::corrupt_row(shard, "restore", error.to_string()))

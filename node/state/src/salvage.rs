@@ -36,9 +36,6 @@ pub fn can_fill(space: Space, gaps: &[KeyRange]) -> bool {
 }
 
 /// Copies the rows in `gaps` that are in other files of the store `source` than the damaged one.
-///
-/// # Errors
-/// Storage errors.
 pub fn keep_readable(
     source: &dyn View,
     engine: &dyn Engine,

@@ -62,9 +62,6 @@ impl Batch {
     /// Like [`Batch::parse`], for a batch from the log of a Kafka broker. Clears the mark with
     /// which its compaction stores a delete horizon as the base timestamp (KIP-534). The records'
     /// timestamps are relative to that base, so they do not change.
-    ///
-    /// # Errors
-    /// Same as [`Batch::parse`].
     pub fn parse_compacted(bytes: Bytes, limits: &Limits) -> Result<Self, Error> {
         if bytes.get(DELETE_HORIZON_AT).is_none_or(|bits| bits & DELETE_HORIZON == 0) {
             return Self::parse(bytes, limits);
@@ -197,9 +194,6 @@ impl Batch {
     }
 
     /// Like [`Batch::records`], but reuses a decompressor across batches.
-    ///
-    /// # Errors
-    /// Same as [`Batch::records`].
     pub fn records_with(
         &self,
         limits: &Limits,
@@ -211,9 +205,6 @@ impl Batch {
 
     /// Returns the decompressed, still encoded records: a slice of this batch if it is
     /// uncompressed, otherwise a new buffer.
-    ///
-    /// # Errors
-    /// Same as [`Batch::records`].
     pub fn decompressed(
         &self,
         limits: &Limits,

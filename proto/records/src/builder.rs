@@ -117,9 +117,6 @@ impl BatchBuilder {
 
     /// Like [`BatchBuilder::push`], but takes the headers as name-value pairs. Iterates over them
     /// twice.
-    ///
-    /// # Errors
-    /// Same as [`BatchBuilder::push`].
     pub fn push_with<'a>(
         &mut self,
         timestamp: i64,
@@ -206,9 +203,6 @@ impl BatchBuilder {
     }
 
     /// Like [`BatchBuilder::finish`], but marks the batch as transactional.
-    ///
-    /// # Errors
-    /// Same as [`BatchBuilder::finish`].
     pub fn finish_transactional(
         &mut self,
         compression: Compression,

@@ -69,9 +69,6 @@ impl Batch {
 
     /// Returns this batch with no key, no headers and an empty value in the records that `selects`
     /// accepts. All offsets and timestamps stay, as do the codec and the producer.
-    ///
-    /// # Errors
-    /// Same as [`Batch::retain`].
     pub fn erase(
         &self,
         limits: &Limits,

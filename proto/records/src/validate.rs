@@ -18,9 +18,6 @@ pub fn validate_records(batch: &Batch, limits: &Limits) -> Result<i64, Error> {
 
 /// Like [`validate_records`], but reuses a decompressor across batches and calls `on_header` with
 /// the name of every header.
-///
-/// # Errors
-/// Same as [`validate_records`].
 pub fn inspect_records(
     batch: &Batch,
     limits: &Limits,
@@ -31,9 +28,6 @@ pub fn inspect_records(
 }
 
 /// Like [`inspect_records`], but also calls `on_record` with every record.
-///
-/// # Errors
-/// Same as [`validate_records`].
 pub fn visit_records(
     batch: &Batch,
     limits: &Limits,

@@ -165,9 +165,6 @@ impl Connector {
     }
 
     /// Opens a plain TCP connection to `host:port`.
-    ///
-    /// # Errors
-    /// Fails if the host is unreachable or refuses the connection.
     pub async fn stream(&self, address: &str) -> io::Result<TracedStream> {
         let address = self.addresses.resolve(address);
         let stream = TcpStream::connect(address.as_str()).await?;
@@ -184,9 +181,6 @@ impl Connector {
     }
 
     /// Connects a gRPC channel.
-    ///
-    /// # Errors
-    /// Fails if the host is unreachable or refuses the connection.
     pub async fn connect_channel(
         &self,
         endpoint: &Endpoint,
@@ -196,9 +190,6 @@ impl Connector {
 }
 
 /// Listens on a port of this host and returns the stream of incoming connections.
-///
-/// # Errors
-/// Fails if the port is already in use.
 pub async fn listen(
     own: &str,
     port: u16,

@@ -38,9 +38,6 @@ pub(super) fn lost(view: &dyn View, files: &Files) -> Vec<PayloadLocation> {
 
 impl Cluster {
     /// Returns a running node's unreadable payloads. The node does not notice these reads.
-    ///
-    /// # Errors
-    /// A row is corrupt.
     pub fn unreadable_payloads(&self, node: u32) -> Result<Vec<PayloadLocation>, Error> {
         let node = &self.nodes[&node];
         let (Some(broker), Some(store)) = (node.broker(), node.payloads()) else {

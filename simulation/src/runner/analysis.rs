@@ -44,9 +44,6 @@ impl<'a> FailureAnalyzer<'a> {
     }
 
     /// Reports a failure. Only the first failure with each signature is shrunk and written to disk.
-    ///
-    /// # Errors
-    /// Fails if the report cannot be written.
     pub fn analyze(&mut self, config: RunConfig, finished: RunResult) -> anyhow::Result<&Failure> {
         let signature = finished.failure().context("the run did not fail")?;
         let is_new = self.signatures.insert(signature.clone());
@@ -158,9 +155,6 @@ pub fn violated_invariant(finished: &RunResult) -> String {
 }
 
 /// Runs a configuration and returns its events too. They may be missing if the process crashed.
-///
-/// # Errors
-/// Fails if the temporary directory cannot be created or the events cannot be parsed.
 pub fn run_with_details(
     spawner: &Spawner,
     config: RunConfig,

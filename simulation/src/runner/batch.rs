@@ -68,9 +68,6 @@ pub struct BatchArgs {
 }
 
 /// Runs the batch and reports its results.
-///
-/// # Errors
-/// Fails if the simulation cannot be run or a failure report cannot be written.
 pub fn run(args: &BatchArgs) -> anyhow::Result<Verdict> {
     let file = args.template.scenario.as_deref().map(ScenarioFile::load).transpose()?;
     let spawner = Spawner::new(&args.child_args)?;

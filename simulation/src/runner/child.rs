@@ -67,9 +67,6 @@ pub struct Spawner {
 
 impl Spawner {
     /// Creates a spawner for the current executable.
-    ///
-    /// # Errors
-    /// Fails if the path of the current executable cannot be determined.
     pub fn new(args: &ChildArgs) -> anyhow::Result<Self> {
         let program = std::env::current_exe().context("failed to locate the current executable")?;
         Ok(Self {

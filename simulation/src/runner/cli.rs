@@ -59,9 +59,6 @@ pub enum Command {
 }
 
 /// Runs the subcommand.
-///
-/// # Errors
-/// Fails if the simulation cannot be run.
 pub fn run(cli: Cli) -> anyhow::Result<Verdict> {
     match cli.command {
         Command::Run(args) => crate::runner::batch(&args),

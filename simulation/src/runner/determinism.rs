@@ -41,9 +41,6 @@ const ATTEMPTS_MAX: usize = 3;
 const LINE_CHARS: usize = 300;
 
 /// Runs each seed twice and compares the results.
-///
-/// # Errors
-/// Fails if the simulation cannot be run.
 pub fn run(args: &DeterminismArgs) -> anyhow::Result<Verdict> {
     let spawner = Spawner::new(&args.child_args)?;
     let first = args.first_seed.unwrap_or_else(clock::fresh_seed);

@@ -61,9 +61,6 @@ impl MutantsArgs {
 }
 
 /// Finds a detecting seed for each mutant and prints the results.
-///
-/// # Errors
-/// Fails if the simulation cannot be run.
 pub fn run(args: &MutantsArgs) -> anyhow::Result<Verdict> {
     let search = Search::new(args, Spawner::new(&args.child_args)?);
     let mutants = args.selected();

@@ -66,9 +66,6 @@ fn announce(plan: &Plan) {
 
 /// Runs the seed in this process and prints its result. An invariant violation is part of that
 /// result and does not make this process fail.
-///
-/// # Errors
-/// Fails if the run cannot be started or a file cannot be written.
 pub fn run(args: &OneArgs) -> anyhow::Result<Verdict> {
     orphan::exit_with_parent();
     let (finished, details) = run_from_args(args)?;

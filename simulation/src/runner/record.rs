@@ -28,9 +28,6 @@ pub struct RecordArgs {
 }
 
 /// Runs the seed in this process and writes its logs.
-///
-/// # Errors
-/// Fails if the run cannot be started or fails, or if the file cannot be written.
 pub fn run(args: &RecordArgs) -> anyhow::Result<Verdict> {
     let levels: Vec<_> = args.levels.iter().copied().map(FeatureLevel).collect();
     let params = seed_params(&args.config)?.with_levels(&levels)?;

@@ -31,9 +31,6 @@ pub struct ReplayArgs {
 }
 
 /// Replays the seed and reports its result.
-///
-/// # Errors
-/// Fails if the simulation cannot be run or a file cannot be written.
 pub fn run(args: &ReplayArgs) -> anyhow::Result<Verdict> {
     let seed_timeout = args.seed_timeout;
     let spawner = Spawner::new(&ChildArgs { jobs: None, seed_timeout })?;

@@ -11,9 +11,6 @@ pub struct ScratchDir(PathBuf);
 
 impl ScratchDir {
     /// Creates an empty directory.
-    ///
-    /// # Errors
-    /// Fails if the directory cannot be created.
     pub fn new() -> anyhow::Result<Self> {
         static COUNT: AtomicU64 = AtomicU64::new(0);
         let count = COUNT.fetch_add(1, Ordering::Relaxed);

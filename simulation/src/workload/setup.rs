@@ -15,9 +15,6 @@ use crate::trace::Trace;
 const RETRY_ATTEMPTS_MAX: usize = 4;
 
 /// Creates the topics, queues, exchanges and subscription that exist for the entire run.
-///
-/// # Errors
-/// Fails if any of them cannot be created.
 pub async fn set_up(
     client: &Client,
     topics: &Topics,

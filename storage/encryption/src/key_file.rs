@@ -106,9 +106,6 @@ impl KeyFile {
     }
 
     /// Reads a key file for decryption. It accepts a mistyped key, because data may depend on it.
-    ///
-    /// # Errors
-    /// The file is unreadable or invalid.
     pub fn load(path: &Path) -> Result<Self, KeyFileError> {
         Self::parse(path, &read(path)?)
     }

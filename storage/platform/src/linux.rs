@@ -28,9 +28,6 @@ pub fn allocate(file: &File, length: u64) -> Result<(), Errno> {
 }
 
 /// Returns an offset after which a file of this `length` has never been written.
-///
-/// # Errors
-/// The system call fails.
 pub fn written_end(file: &File, length: u64) -> Result<u64, Errno> {
     let mut end = 0;
     loop {
@@ -57,9 +54,6 @@ pub fn sync_data(file: &File) -> Result<(), Errno> {
 }
 
 /// Makes the entries of a directory durable.
-///
-/// # Errors
-/// As [`sync_data`].
 pub fn sync_directory(directory: &File) -> Result<(), Errno> {
     rustix::fs::fsync(directory)
 }
@@ -114,17 +108,11 @@ pub fn raise_open_files() {
 }
 
 /// Arranges for this process to receive SIGTERM when its current parent exits.
-///
-/// # Errors
-/// The system call fails.
 pub fn terminate_with_parent() -> io::Result<()> {
     Ok(rustix::process::set_parent_process_death_signal(Some(Signal::TERM))?)
 }
 
 /// Closes a TCP connection whose sent data stays unacknowledged for `timeout`.
-///
-/// # Errors
-/// The system call fails.
 pub fn set_ack_timeout(socket: &impl AsFd, timeout: Option<Duration>) -> io::Result<()> {
     socket2::SockRef::from(socket).set_tcp_user_timeout(timeout)
 }

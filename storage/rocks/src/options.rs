@@ -87,9 +87,6 @@ pub struct InvalidOption {
 
 impl Options {
     /// Validates all options.
-    ///
-    /// # Errors
-    /// Returns the first invalid option.
     pub fn validate(&self) -> Result<(), InvalidOption> {
         let buffers = self.write_buffers_bytes as u64;
         at_least("block_cache_bytes", self.block_cache_bytes as u64, 1 << 20, "at least 1 MiB")?;

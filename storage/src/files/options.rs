@@ -45,9 +45,6 @@ pub struct InvalidOption {
 
 impl Options {
     /// Validates all options.
-    ///
-    /// # Errors
-    /// Returns the first invalid option.
     pub fn validate(&self) -> Result<(), InvalidOption> {
         if !(4 << 10..=1 << 30).contains(&self.segment_bytes) {
             let rule = "4 KiB to 1 GiB";

@@ -164,9 +164,6 @@ impl File for fs::File {
 
 /// Creates a directory that only this account can enter, and its parents. An existing directory
 /// keeps its permissions.
-///
-/// # Errors
-/// As [`fs::create_dir_all`].
 pub fn create_private_dir(path: &Path) -> io::Result<()> {
     path.parent().map(fs::create_dir_all).transpose()?;
     fs::DirBuilder::new().recursive(true).mode(0o700).create(path)

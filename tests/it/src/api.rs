@@ -89,9 +89,6 @@ impl From<v1::Error> for CallError {
 }
 
 /// Converts the `error` field of one response item into a `Result`.
-///
-/// # Errors
-/// Returns the item's error, if it has one.
 pub fn item_result(error: Option<v1::Error>) -> Result<(), CallError> {
     error.map_or(Ok(()), |error| Err(error.into()))
 }

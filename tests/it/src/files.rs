@@ -26,9 +26,6 @@ pub fn list_recursive(directory: &Path) -> Vec<PathBuf> {
 }
 
 /// Returns the offset of the first occurrence of `bytes` in a file.
-///
-/// # Errors
-/// Fails if the file cannot be read.
 pub fn find_bytes(path: &Path, bytes: &[u8]) -> io::Result<Option<u64>> {
     Ok(offsets_of(&fs::read(path)?, bytes).first().map(|at| *at as u64))
 }
@@ -40,9 +37,6 @@ pub fn offsets_of(bytes: &[u8], wanted: &[u8]) -> Vec<usize> {
 }
 
 /// Flips the lowest bit of the byte at offset `at`.
-///
-/// # Errors
-/// Fails if the file cannot be read or written.
 pub fn flip_bit(path: &Path, at: u64) -> io::Result<()> {
     let file = OpenOptions::new().read(true).write(true).open(path)?;
     let mut byte = [0];
@@ -54,9 +48,6 @@ pub fn flip_bit(path: &Path, at: u64) -> io::Result<()> {
 
 /// Writes a filler file into a directory until about `leave_bytes` are free on its disk. Returns
 /// the file's path.
-///
-/// # Errors
-/// Fails if the file cannot be created or written.
 pub fn fill_disk(directory: &Path, leave_bytes: u64) -> io::Result<PathBuf> {
     let path = directory.join("filler");
     let mut file = File::create(&path)?;

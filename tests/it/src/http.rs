@@ -16,9 +16,6 @@ pub async fn get(address: SocketAddrV4, path: &str) -> Result<(u16, String), Str
 }
 
 /// Like [`get`], with further header lines, each of which ends in CRLF.
-///
-/// # Errors
-/// As [`get`].
 pub async fn get_with(
     address: SocketAddrV4,
     path: &str,

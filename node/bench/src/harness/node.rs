@@ -33,9 +33,6 @@ pub struct NodeSpec {
 
 impl NodeSpec {
     /// Creates a spec with newly reserved ports and with files under `directory`.
-    ///
-    /// # Errors
-    /// No ports are free.
     pub fn new(id: u32, directory: &Path) -> anyhow::Result<Self> {
         Ok(Self {
             id,

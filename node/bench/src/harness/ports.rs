@@ -25,9 +25,6 @@ const RESERVATIONS_MAX: usize = 256;
 static NEXT: AtomicU16 = AtomicU16::new(0);
 
 /// Returns an unused port, reserved against other tests and benchmarks.
-///
-/// # Errors
-/// No port is free.
 pub fn free() -> anyhow::Result<SocketAddrV4> {
     block(1)
 }
@@ -38,9 +35,6 @@ pub(crate) fn free_ports(count: usize) -> anyhow::Result<Vec<u16>> {
 }
 
 /// Reserves `length` consecutive unused ports and returns the first.
-///
-/// # Errors
-/// No such range is free.
 pub fn block(length: u16) -> anyhow::Result<SocketAddrV4> {
     // Derive the start from the process id, so that concurrent processes rarely try the same ports.
     let start = u16::try_from(std::process::id() % u32::from(COUNT)).expect("below COUNT");

@@ -18,9 +18,6 @@ pub struct Process {
 
 impl Process {
     /// Starts `command`, and appends its output to `log`. Errors name the process after that file.
-    ///
-    /// # Errors
-    /// The log cannot be opened, or the program cannot be started.
     pub fn spawn(command: &mut Command, log: &Path) -> anyhow::Result<Self> {
         let file = File::options().create(true).append(true).open(log)?;
         let child = command.stdin(Stdio::null()).stdout(file.try_clone()?).stderr(file).spawn();

@@ -16,18 +16,12 @@ use crate::session::audit::Call;
 impl Session {
     /// Counts a `who_am_i` request in the metrics and against the rate limit. The caller gets the
     /// identity from [`Session::client`].
-    ///
-    /// # Errors
-    /// The client exceeds its request rate limit.
     pub fn who_am_i(&self) -> Result<(), Error> {
         let call = self.caller.start(Verb::WhoAmI, "")?;
         call.finish(Ok(()))
     }
 
     /// Creates a user.
-    ///
-    /// # Errors
-    /// The name, a role or the password is invalid, the user exists, or the catalog is unavailable.
     #[boxed]
     pub async fn create_user(&self, new: NewUser) -> Result<(), Error> {
         let detail = || format!("roles={:?} quota={:?}", new.roles, new.quota);
@@ -40,9 +34,6 @@ impl Session {
     }
 
     /// Changes a user. A user who authenticated with a password may change their own password.
-    ///
-    /// # Errors
-    /// The user does not exist, a role or the password is invalid, or the catalog is unavailable.
     #[boxed]
     pub async fn alter_user(&self, change: UserChange) -> Result<(), Error> {
         let UserChange { name, roles, disabled, quota, .. } = &change;
@@ -62,9 +53,6 @@ impl Session {
     }
 
     /// Changes some limits of a user, and keeps the others.
-    ///
-    /// # Errors
-    /// The user does not exist, a limit is out of range, or the catalog is unavailable.
     #[boxed]
     pub async fn alter_user_limits(&self, name: String, change: QuotaChange) -> Result<(), Error> {
         let call =
@@ -86,9 +74,6 @@ impl Session {
     }
 
     /// Makes the origin of an imported user without a password unknown.
-    ///
-    /// # Errors
-    /// The user does not exist, or the catalog is unavailable.
     #[boxed]
     pub async fn doubt_user(&self, name: String) -> Result<(), Error> {
         let call =
@@ -98,9 +83,6 @@ impl Session {
     }
 
     /// Keeps tokens and certificates from reaching an imported user whose password is missing.
-    ///
-    /// # Errors
-    /// The user does not exist, or the catalog is unavailable.
     #[boxed]
     pub async fn mark_password_lost(&self, name: String) -> Result<(), Error> {
         let call = self.caller.start_with(Verb::AlterUser, &name, || "password=lost".to_owned())?;
@@ -109,9 +91,6 @@ impl Session {
     }
 
     /// Sets a user's password from a RabbitMQ password hash.
-    ///
-    /// # Errors
-    /// The user does not exist, the hash is invalid, or the catalog is unavailable.
     #[boxed]
     pub async fn import_password(&self, name: String, hash: &str) -> Result<(), Error> {
         let detail = || "password=imported".to_owned();
@@ -122,9 +101,6 @@ impl Session {
     }
 
     /// Deletes a user.
-    ///
-    /// # Errors
-    /// The user does not exist, or the catalog is unavailable.
     #[boxed]
     pub async fn delete_user(&self, name: String) -> Result<(), Error> {
         let detail = || {
@@ -138,9 +114,6 @@ impl Session {
     }
 
     /// Returns a page of users sorted by name, and whether more follow.
-    ///
-    /// # Errors
-    /// `limit` is out of range.
     pub fn list_users(&self, after: &str, limit: u32) -> Result<(Vec<Arc<User>>, bool), Error> {
         let call = self.caller.start(Verb::ListUsers, "")?;
         let limit = bounds::LIST.size(limit);
@@ -149,9 +122,6 @@ impl Session {
     }
 
     /// Returns the names in this node's administrator file, sorted.
-    ///
-    /// # Errors
-    /// The client lacks permission to list users.
     pub fn list_file_administrators(&self) -> Result<Vec<String>, Error> {
         let call = self.caller.start(Verb::ListUsers, "")?;
         call.finish(Ok(self.caller.auth.file_administrators()))
@@ -194,9 +164,6 @@ impl Session {
     }
 
     /// Deletes an access key.
-    ///
-    /// # Errors
-    /// The user or key does not exist, or the catalog is unavailable.
     #[boxed]
     pub async fn delete_access_key(&self, user: String, id: String) -> Result<(), Error> {
         let detail = || format!("key={id:?}");
@@ -206,9 +173,6 @@ impl Session {
     }
 
     /// Creates a role.
-    ///
-    /// # Errors
-    /// The name is invalid, the role exists, or the catalog is unavailable.
     #[boxed]
     pub async fn create_role(&self, name: String) -> Result<(), Error> {
         let call = self.caller.start(Verb::CreateRole, &name)?;
@@ -228,18 +192,12 @@ impl Session {
     }
 
     /// Returns the user-defined roles, sorted by name.
-    ///
-    /// # Errors
-    /// The client lacks permission to list roles.
     pub fn list_roles(&self) -> Result<Vec<Role>, Error> {
         let call = self.caller.start(Verb::ListRoles, "")?;
         call.finish(Ok(self.caller.auth.roles()))
     }
 
     /// Adds an access rule. Returns its number, and whether it already existed.
-    ///
-    /// # Errors
-    /// The role does not exist, a name is invalid, or the catalog is unavailable.
     #[boxed]
     pub async fn add_rule(&self, rule: Rule) -> Result<(u64, bool), Error> {
         let detail = || format_rule(&rule);
@@ -252,9 +210,6 @@ impl Session {
     }
 
     /// Deletes an access rule.
-    ///
-    /// # Errors
-    /// The rule does not exist, or the catalog is unavailable.
     #[boxed]
     pub async fn delete_rule(&self, number: u64) -> Result<(), Error> {
         let detail = || self.caller.auth.format_stored_rule(number).unwrap_or_default();
@@ -264,9 +219,6 @@ impl Session {
     }
 
     /// Returns all access rules, sorted by number.
-    ///
-    /// # Errors
-    /// The client lacks permission to list rules.
     pub fn list_rules(&self) -> Result<Vec<Arc<RuleRow>>, Error> {
         let call = self.caller.start(Verb::ListRules, "")?;
         call.finish(Ok(self.caller.auth.rules()))

@@ -15,9 +15,6 @@ use crate::session::Session;
 impl Session {
     /// Returns the cached cluster description (health, nodes and shards), about a second old;
     /// `None` if the client may not see it. Sends no requests to other nodes.
-    ///
-    /// # Errors
-    /// The client exceeds its request rate limit.
     pub fn overview(&self) -> Result<Option<Arc<ClusterDescription>>, Error> {
         let admitted = self.caller.admit_client();
         self.caller.finish(Verb::Overview, admitted)?;
@@ -51,9 +48,6 @@ impl Session {
 
     /// Returns cluster-wide throughput, queue depths and lag, a few seconds old. While clients poll
     /// this, sampling costs each node 1% of a core.
-    ///
-    /// # Errors
-    /// The client exceeds its request rate limit.
     #[boxed]
     pub async fn activity(&self) -> Result<VisibleActivity, Error> {
         let admitted = self.caller.admit_client();

@@ -166,9 +166,6 @@ impl Caller {
 /// itself. `verb` is the operation name to log.
 impl Session {
     /// Checks a permission, and audits a denial.
-    ///
-    /// # Errors
-    /// The client lacks the permission.
     pub fn authorize(&self, verb: &str, right: Right, kind: Kind, name: &str) -> Result<(), Error> {
         self.caller.authorize(verb, right, kind, name)
     }

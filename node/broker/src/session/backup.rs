@@ -95,9 +95,6 @@ impl Session {
     }
 
     /// Releases the point-in-time shard copies that were taken for a backup.
-    ///
-    /// # Errors
-    /// The client lacks permission to take backups.
     #[boxed]
     pub async fn end_backup(&self, backup: BackupId, nodes: Vec<NodeId>) -> Result<(), Error> {
         let call = self.caller.start(Verb::EndBackup, "")?;
@@ -173,9 +170,6 @@ impl Session {
     }
 
     /// Returns the progress of a cluster that is, or was, a standby, and its part in switches.
-    ///
-    /// # Errors
-    /// The catalog is unavailable.
     #[boxed]
     pub async fn describe_standby(
         &self,

@@ -20,9 +20,6 @@ use crate::session::Session;
 
 impl Session {
     /// Returns the current state of nodes and shards.
-    ///
-    /// # Errors
-    /// The client lacks permission to describe the cluster.
     #[boxed]
     pub async fn describe_cluster(&self) -> Result<ClusterDescription, Error> {
         let call = self.caller.start(Verb::DescribeCluster, "")?;
@@ -144,9 +141,6 @@ impl Session {
     }
 
     /// Moves the replicas of a shard to these nodes.
-    ///
-    /// # Errors
-    /// The shard or a node does not exist, or the catalog is unavailable.
     #[boxed]
     pub async fn move_shard(&self, shard: ShardId, nodes: Vec<NodeId>) -> Result<(), Error> {
         let detail = || format!("shard={} nodes={nodes:?}", shard.0);
@@ -156,9 +150,6 @@ impl Session {
     }
 
     /// Like [`move_shard`](Self::move_shard), and stores the order of the replicas.
-    ///
-    /// # Errors
-    /// As [`move_shard`](Self::move_shard).
     #[boxed]
     pub async fn reassign_shard(&self, shard: ShardId, order: ReplicaOrder) -> Result<(), Error> {
         let detail = || format!("shard={} nodes={:?}", shard.0, order.nodes);
@@ -186,9 +177,6 @@ impl Session {
 
     /// Adds shards until the cluster has `total` data shards, and waits until they serve. Returns
     /// that number. Idempotent.
-    ///
-    /// # Errors
-    /// As [`add_shards_with`](Self::add_shards_with).
     #[boxed]
     pub async fn add_shards(&self, total: u32) -> Result<u32, Error> {
         Ok(self.add_shards_with(AddShards { total, ..AddShards::default() }).await?.total)
@@ -209,9 +197,6 @@ impl Session {
     }
 
     /// Distributes replicas and leaderships evenly over the nodes. Returns the moves.
-    ///
-    /// # Errors
-    /// The catalog is unavailable.
     #[boxed]
     pub async fn rebalance(&self, request: RebalanceRequest) -> Result<RebalanceResponse, Error> {
         let detail = || format!("dry_run={}", request.dry_run);
@@ -221,9 +206,6 @@ impl Session {
     }
 
     /// Selects the replica moves that the cluster starts by itself.
-    ///
-    /// # Errors
-    /// The catalog is unavailable.
     #[boxed]
     pub async fn set_autopilot(&self, mode: AutopilotMode) -> Result<(), Error> {
         let detail = || format!("mode={}", mode.name());

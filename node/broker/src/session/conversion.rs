@@ -49,9 +49,6 @@ impl Session {
     }
 
     /// Compiles a filter and a search text for messages that the client has read from `source`.
-    ///
-    /// # Errors
-    /// The filter or the text is invalid.
     pub fn scan_filter(
         &self,
         source: &str,

@@ -81,9 +81,6 @@ impl Session {
     }
 
     /// Returns a queue's consumers on all nodes, starting with the one with the oldest lease.
-    ///
-    /// # Errors
-    /// The queue does not exist, or the client may not describe it.
     #[boxed]
     pub async fn queue_consumers(&self, queue: &str) -> Result<Vec<ClientInfo>, Error> {
         let call = self.caller.start(Verb::DescribeQueue, queue)?;

@@ -34,9 +34,6 @@ impl Session {
     }
 
     /// Returns the names of the first 1,000 event stores that the client may describe, sorted.
-    ///
-    /// # Errors
-    /// This node's catalog is not up to date.
     pub fn list_event_stores(&self) -> Result<Vec<String>, Error> {
         let call = self.caller.start(Verb::ListTopics, "")?;
         let visible = self.caller.visible(Right::Describe, &[Kind::Topic]);
@@ -48,9 +45,6 @@ impl Session {
     }
 
     /// Returns the node that leads a store; `None` if no leader is known.
-    ///
-    /// # Errors
-    /// The store does not exist, or the catalog is unavailable.
     pub async fn event_store_leader(&self, store: &str) -> Result<Option<NodeId>, Error> {
         let call = self.caller.start(Verb::DescribeTopic, store_name(store))?;
         let located = self.services.events.locate(store).await;
@@ -59,9 +53,6 @@ impl Session {
 
     /// Performs independent appends in order, as one request. Returns a result for each. An append
     /// to a metadata stream is also authorized, counted and audited as a change of its stream.
-    ///
-    /// # Errors
-    /// The store does not exist or is unavailable.
     pub async fn append_events(
         &self,
         store: &str,
@@ -71,9 +62,6 @@ impl Session {
     }
 
     /// Like [`append_events`](Self::append_events), for a client that pipelines its requests.
-    ///
-    /// # Errors
-    /// The store does not exist or is unavailable.
     pub async fn append_events_in_turn(
         &self,
         store: &str,
@@ -148,9 +136,6 @@ impl Session {
     }
 
     /// Deletes a stream's events, if the stream has the expected state.
-    ///
-    /// # Errors
-    /// The name is invalid, or the store does not exist or is unavailable.
     #[boxed]
     pub async fn delete_stream(
         &self,
@@ -200,9 +185,6 @@ impl Session {
     }
 
     /// Returns the state and the limits of a stream, which need not exist.
-    ///
-    /// # Errors
-    /// The name is invalid, or the store does not exist or is unavailable.
     #[boxed]
     pub async fn describe_stream(&self, store: &str, stream: &str) -> Result<StreamRow, Error> {
         let call = self.caller.start(Verb::DescribeStream, store_name(store))?;

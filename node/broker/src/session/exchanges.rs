@@ -32,9 +32,6 @@ impl Session {
     /// Creates an exchange. `requested` is the alternate exchange that the client itself named, for
     /// which it needs permission. An alternate exchange that comes from a policy was authorized
     /// when the policy was set.
-    ///
-    /// # Errors
-    /// As [`Session::create_exchange`].
     #[boxed]
     pub async fn declare_exchange(
         &self,
@@ -55,9 +52,6 @@ impl Session {
     }
 
     /// Replaces the alternate exchange and the labels of an exchange.
-    ///
-    /// # Errors
-    /// The exchange does not exist, a value is invalid, or the catalog is unavailable.
     #[boxed]
     pub async fn alter_exchange(&self, mut alter: AlterExchange) -> Result<(), Error> {
         let _turn = self.turn().await;
@@ -102,9 +96,6 @@ impl Session {
     }
 
     /// Looks up an exchange in this node's copy of the catalog. Not counted as a request.
-    ///
-    /// # Errors
-    /// The exchange does not exist, or the client lacks permission to describe it.
     pub fn exchange_info(&self, name: &str) -> Result<Arc<Exchange>, Error> {
         self.caller.authorize_verb(Verb::DescribeExchange, name)?;
         self.services.queues.exchange_info(name)
@@ -123,9 +114,6 @@ impl Session {
     }
 
     /// Returns an exchange and its number of bindings.
-    ///
-    /// # Errors
-    /// The exchange does not exist, or the catalog is unavailable.
     #[boxed]
     pub async fn describe_exchange(&self, name: &str) -> Result<Description, Error> {
         let call = self.caller.start(Verb::DescribeExchange, name)?;
@@ -135,9 +123,6 @@ impl Session {
     }
 
     /// Returns a page of exchanges sorted by name, and whether more follow.
-    ///
-    /// # Errors
-    /// `limit` is out of range, or the node has no catalog yet.
     pub fn list_exchanges(
         &self,
         prefix: &str,
@@ -179,9 +164,6 @@ impl Session {
     }
 
     /// Like [`Session::unbind`]. `id` selects one of the bindings with the same redacted form.
-    ///
-    /// # Errors
-    /// As [`Session::unbind`].
     #[boxed]
     pub async fn unbind_with_id(
         &self,
@@ -219,9 +201,6 @@ impl Session {
     }
 
     /// Returns a page of bindings sorted by number, and whether more follow.
-    ///
-    /// # Errors
-    /// The exchange or queue does not exist, the limit is out of range, or there is no catalog yet.
     pub fn list_bindings(&self, filter: &BindingQuery) -> Result<(Vec<BindingInfo>, bool), Error> {
         let call = self.caller.start(Verb::ListBindings, "")?;
         let is_visible = |binding: &BindingSpec| {
@@ -256,9 +235,6 @@ impl Session {
 
     /// Publishes to an SNS topic. `subscribers` are those of [`Session::subscribers`] that are
     /// blocked or have a dead-letter queue.
-    ///
-    /// # Errors
-    /// As [`Session::publish`].
     pub async fn publish_to_subscribers(
         &self,
         mut publish: Publish,

@@ -162,9 +162,6 @@ impl Session {
     }
 
     /// Returns the feeds with this name prefix that the client may describe, sorted by name.
-    ///
-    /// # Errors
-    /// The catalog is unavailable.
     #[boxed]
     pub async fn list_feeds(&self, name_prefix: &str) -> Result<Vec<FeedInfo>, Error> {
         let call = self.caller.start(Verb::ListFeeds, "")?;

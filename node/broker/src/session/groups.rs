@@ -25,9 +25,6 @@ pub(super) fn describe_offsets(offsets: &[Offset]) -> String {
 
 impl Session {
     /// Returns the node that coordinates a group, if known.
-    ///
-    /// # Errors
-    /// The name is invalid, or the client lacks permission to describe the group.
     pub fn group_coordinator(&self, group: &str) -> Result<Option<NodeId>, Error> {
         let call = self.caller.start(Verb::DescribeGroup, group)?;
         let shard = self.services.groups.shard_of(group);
@@ -143,9 +140,6 @@ impl Session {
     }
 
     /// Returns a group's committed offsets for `partitions`, or for all partitions if `None`.
-    ///
-    /// # Errors
-    /// The coordinator is unavailable.
     #[boxed]
     pub async fn committed_offsets(
         &self,
@@ -174,9 +168,6 @@ impl Session {
     /// Like [`committed_offsets`](Self::committed_offsets), and also returns for each position
     /// whether a transaction has a pending offset there. A consumer must not start at such a
     /// position (KIP-447).
-    ///
-    /// # Errors
-    /// The coordinator is unavailable.
     #[boxed]
     pub async fn fetch_stable_offsets(
         &self,
@@ -203,9 +194,6 @@ impl Session {
     }
 
     /// Checks that the client may reset a group's offsets, before a preview of that.
-    ///
-    /// # Errors
-    /// Permission is denied.
     pub fn authorize_reset(&self, group: &str) -> Result<(), Error> {
         self.caller.authorize(Verb::ResetOffsets.name(), Right::Alter, Kind::Group, group)
     }
@@ -291,9 +279,6 @@ impl Session {
 
     /// Returns a page of a group's lag in the partitions after `after`, and whether more follow.
     /// Covers all partitions of the topics that members subscribe to or have committed in.
-    ///
-    /// # Errors
-    /// The coordinator is unavailable.
     #[boxed]
     pub async fn group_lag(
         &self,
@@ -310,9 +295,6 @@ impl Session {
     }
 
     /// Returns the state and members of a group, without the topics that the client may not see.
-    ///
-    /// # Errors
-    /// The group does not exist, or the coordinator is unavailable.
     #[boxed]
     pub async fn describe_group(
         &self,
@@ -347,9 +329,6 @@ impl Session {
     }
 
     /// Returns a page of groups sorted by name.
-    ///
-    /// # Errors
-    /// `limit` is out of range, or the node has no catalog yet.
     #[boxed]
     pub async fn list_groups(&self, after: &str, limit: u32) -> Result<GroupPage, Error> {
         let call = self.caller.start(Verb::ListGroups, "")?;

@@ -30,9 +30,6 @@ impl Visible {
 impl Session {
     /// Returns an object's history for the last `range_ms`; `None` if the node records none. For
     /// [`Kind::Cluster`], `name` is ignored, and totals cover the objects that the client may see.
-    ///
-    /// # Errors
-    /// The client exceeds its request rate limit.
     #[boxed]
     pub async fn history(
         &self,
@@ -87,9 +84,6 @@ impl Session {
 
     /// Returns up to `count` queues, groups and subscriptions with the highest peaks in the last
     /// `range_ms`; `None` if the node records no history.
-    ///
-    /// # Errors
-    /// The client exceeds its request rate limit.
     #[boxed]
     pub async fn history_peaks(&self, range_ms: i64, count: usize) -> Result<Option<Peaks>, Error> {
         let admitted = self.caller.admit_client();

@@ -21,9 +21,6 @@ const POLICYMAKER: &str = "policymaker";
 
 impl Session {
     /// Checks that this node's copy of the catalog is current, so that "not found" is reliable.
-    ///
-    /// # Errors
-    /// The copy may be stale.
     pub fn require_current_catalog(&self) -> Result<(), Error> {
         self.services.node.catalog.require_current()
     }
@@ -95,9 +92,6 @@ impl Session {
     }
 
     /// Whether a virtual host exists.
-    ///
-    /// # Errors
-    /// Fails if the node is not ready.
     pub fn has_host(&self, name: &str) -> Result<bool, Error> {
         let catalog = &self.services.node.catalog;
         // Even an empty catalog has `/`.
@@ -160,9 +154,6 @@ impl Session {
 
     /// Returns the number of queues and declared streams in a virtual host, for its queue limit.
     /// Includes those that the client may not see.
-    ///
-    /// # Errors
-    /// The node's catalog is not current.
     pub fn queue_count(&self, host: &str) -> Result<usize, Error> {
         let catalog = &self.services.node.catalog;
         catalog.require_current()?;
@@ -176,9 +167,6 @@ impl Session {
 
     /// Returns up to `max` names of the queues and declared streams in a virtual host that sort
     /// after `after`, in order. Omits those that the client may not see.
-    ///
-    /// # Errors
-    /// The node's catalog is not current.
     pub fn queue_names(&self, host: &str, after: &str, max: usize) -> Result<Vec<String>, Error> {
         let is_visible = |kind: Kind, name: &str| self.caller.may_see(kind, name);
         self.require_current_catalog()?;
@@ -199,9 +187,6 @@ impl Session {
 
     /// Returns the visible exchanges of a virtual host that have bindings, each with the number
     /// that AMQP can express. That number includes bindings that the client may not see.
-    ///
-    /// # Errors
-    /// The node's catalog is not current.
     pub fn binding_counts(&self, host: &str) -> Result<Vec<(String, usize)>, Error> {
         self.require_current_catalog()?;
         let mut all = self.services.node.catalog.read(|it| it.routes().amqp_counts(host));
@@ -240,9 +225,6 @@ impl Session {
     }
 
     /// Deletes the queue or topic with this id, if it exists; never a later one of the same name.
-    ///
-    /// # Errors
-    /// Fails if the client lacks permission to delete it, or if the catalog is unavailable.
     #[boxed]
     pub async fn delete_by_id(&self, id: u64) -> Result<(), Error> {
         self.delete_by_id_if(id, DeleteIf::default()).await
@@ -289,9 +271,6 @@ impl Session {
     }
 
     /// Waits until this node has applied every catalog change acknowledged before the call.
-    ///
-    /// # Errors
-    /// The catalog's leader does not respond in time.
     #[boxed]
     pub async fn catalog_barrier(&self) -> Result<(), Error> {
         let _turn = self.turn().await;

@@ -16,18 +16,12 @@ use crate::session::audit::Call;
 
 impl Session {
     /// Returns all ACLs, including the rules that ACLs can express, sorted by resource.
-    ///
-    /// # Errors
-    /// The client lacks permission to list rules.
     pub fn list_acls(&self) -> Result<BTreeSet<Acl>, Error> {
         let call = self.caller.start(Verb::ListRules, "")?;
         call.finish(Ok(self.caller.auth.acls()))
     }
 
     /// Creates ACLs. Returns a result for each.
-    ///
-    /// # Errors
-    /// The client lacks permission to add rules.
     #[boxed]
     pub async fn create_acls(&self, acls: &[Acl]) -> Result<Vec<Result<(), Error>>, Error> {
         let call = self.call_on_acls(Verb::AddRule, acls);
@@ -37,9 +31,6 @@ impl Session {
     }
 
     /// Deletes the ACLs that `matches` selects, and returns them.
-    ///
-    /// # Errors
-    /// The client lacks permission to delete rules, or the catalog is unavailable.
     pub async fn delete_acls(&self, matches: impl Fn(&Acl) -> bool) -> Result<Vec<Acl>, Error> {
         let checked = self.caller.check(Verb::DeleteRule, "");
         let all = if checked.is_ok() { self.caller.auth.acls() } else { BTreeSet::new() };
@@ -58,9 +49,6 @@ impl Session {
     }
 
     /// Returns the users that have SCRAM credentials, sorted by name.
-    ///
-    /// # Errors
-    /// The client lacks permission to list users.
     pub fn list_scram_users(&self) -> Result<Vec<ScramUser>, Error> {
         let call = self.caller.start(Verb::ListUsers, "")?;
         call.finish(Ok(self.caller.auth.scram_users()))
@@ -97,9 +85,6 @@ impl Session {
     }
 
     /// Changes the rates of a client quota, or only validates the change.
-    ///
-    /// # Errors
-    /// A name is invalid, or the catalog is unavailable.
     #[boxed]
     pub async fn alter_client_quota(
         &self,

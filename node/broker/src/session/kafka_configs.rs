@@ -12,9 +12,6 @@ use crate::session::Session;
 
 impl Session {
     /// Returns the configs that are set on a group or broker.
-    ///
-    /// # Errors
-    /// The client lacks permission to describe them.
     pub fn kafka_configs(&self, resource: ConfigResource, name: &str) -> Result<Configs, Error> {
         let (verb, object) = match resource {
             ConfigResource::Group => (Verb::DescribeGroup, name),

@@ -75,9 +75,6 @@ impl Session {
     }
 
     /// Like [`Session::produce`], but with the given semantics.
-    ///
-    /// # Errors
-    /// Same as [`Session::produce`].
     pub fn produce_with(
         &self,
         mut request: produce::Request,
@@ -164,9 +161,6 @@ impl Session {
 
     /// Returns the sorted names of the durable subscriptions that select a topic, except those that
     /// the client may not describe.
-    ///
-    /// # Errors
-    /// The client may not describe the topic.
     pub fn topic_subscriptions(&self, topic: &str) -> Result<Vec<String>, Error> {
         let call = self.caller.start(Verb::DescribeTopic, topic)?;
         let visible = self.caller.visible(Right::Describe, &[Kind::Subscription]);
@@ -364,9 +358,6 @@ impl Session {
     }
 
     /// Returns a page of durable subscriptions sorted by name, and the open subscriptions.
-    ///
-    /// # Errors
-    /// `limit` is out of range, or the catalog is unavailable.
     #[boxed]
     pub async fn list_subscriptions(
         &self,

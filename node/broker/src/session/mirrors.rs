@@ -33,9 +33,6 @@ impl Session {
     }
 
     /// Returns the first mirrors whose names follow `after`, whether more follow, and the time.
-    ///
-    /// # Errors
-    /// The catalog is unavailable.
     #[boxed]
     pub async fn list_mirrors(
         &self,

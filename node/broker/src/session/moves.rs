@@ -13,9 +13,6 @@ const SPARE_BYTES_MAX: u64 = 16 << 30;
 
 impl Session {
     /// Starts moving a partition to another shard. Returns `None` if it is already there.
-    ///
-    /// # Errors
-    /// As [`Topics::move_partition`](kontiki_topics::Topics::move_partition).
     #[boxed]
     pub async fn move_partition(&self, request: MoveRequest) -> Result<Option<MoveReport>, Error> {
         let MoveRequest { topic, partition, shard, dry_run } = &request;
@@ -34,10 +31,6 @@ impl Session {
 
     /// Returns the last move of each partition of `topic`, or else all unfinished moves. Names that
     /// the client may not see are empty.
-    ///
-    /// # Errors
-    /// The client lacks permission to describe the cluster, the topic does not exist, or the
-    /// catalog is unavailable.
     #[boxed]
     pub async fn list_partition_moves(
         &self,
@@ -82,9 +75,6 @@ impl Session {
     }
 
     /// Cancels the running moves of a partition, a topic or the cluster, and returns them.
-    ///
-    /// # Errors
-    /// The topic or partition does not exist, or the catalog is unavailable.
     #[boxed]
     pub async fn cancel_partition_moves(
         &self,
@@ -102,9 +92,6 @@ impl Session {
     }
 
     /// Starts the moves that distribute the partitions evenly over the shards.
-    ///
-    /// # Errors
-    /// The catalog is unavailable.
     #[boxed]
     pub async fn rebalance_partitions(&self, dry_run: bool) -> Result<PartitionRebalance, Error> {
         let detail = || format!("dry_run={dry_run}");

@@ -34,9 +34,6 @@ fn labels(settings: &SettingMap) -> impl Iterator<Item = &str> {
 
 impl Session {
     /// Creates a queue. Returns its id and name; the name is generated if the request has none.
-    ///
-    /// # Errors
-    /// The name or a setting is invalid, the queue exists, or the catalog is unavailable.
     #[boxed]
     pub async fn create_queue(&self, create: Create) -> Result<(u64, String), Error> {
         self.create_queue_if(create, Locator::Balanced, |queue, settings| {
@@ -48,9 +45,6 @@ impl Session {
     /// Creates a queue whose settings may come from a RabbitMQ policy. The client needs permission
     /// only for the dead-letter destination that it named itself (`requested`), not for one that
     /// the policy sets. As in RabbitMQ, this node preferably becomes the queue's leader.
-    ///
-    /// # Errors
-    /// As [`Session::create_queue`].
     #[boxed]
     pub async fn declare_queue(
         &self,
@@ -154,9 +148,6 @@ impl Session {
     }
 
     /// Returns a queue's settings and message counts.
-    ///
-    /// # Errors
-    /// The queue does not exist, or its leader does not respond in time.
     #[boxed]
     pub async fn describe_queue(&self, name: &str) -> Result<Description, Error> {
         let call = self.caller.start(Verb::DescribeQueue, name)?;
@@ -167,9 +158,6 @@ impl Session {
 
     /// Looks up a queue in this node's copy of the catalog; any permission on the queue is enough.
     /// Not counted as a request: gateways call it while handling one.
-    ///
-    /// # Errors
-    /// The queue does not exist, or the client has no permission on it.
     pub fn queue_info(&self, name: &str) -> Result<QueueInfo, Error> {
         self.caller.authorize_verb(Verb::DescribeQueue, name)?;
         self.services.queues.queue_info(name)
@@ -177,9 +165,6 @@ impl Session {
 
     /// Returns up to `max` queues whose names start with `prefix` and sort after `after`. Omits
     /// queues that the client may not see.
-    ///
-    /// # Errors
-    /// `max` is out of range, or the node has no catalog yet.
     pub fn queue_infos(
         &self,
         prefix: &str,
@@ -191,9 +176,6 @@ impl Session {
     }
 
     /// Marks a queue as in use, which restarts its `expires_ms` timer.
-    ///
-    /// # Errors
-    /// The client has no permission on the queue.
     pub async fn renew_queue(&self, name: &str) -> Result<(), Error> {
         self.caller.authorize_verb(Verb::DescribeQueue, name)?;
         self.services.queues.redeclare(name).await;
@@ -201,9 +183,6 @@ impl Session {
     }
 
     /// Deletes a queue with its messages. The name can be reused as soon as this returns.
-    ///
-    /// # Errors
-    /// The queue does not exist, or the catalog is unavailable.
     #[boxed]
     pub async fn delete_queue(&self, name: &str) -> Result<(), Error> {
         let _turn = self.turn().await;
@@ -213,9 +192,6 @@ impl Session {
     }
 
     /// Deletes the messages awaiting delivery in a queue. Returns their number.
-    ///
-    /// # Errors
-    /// The queue does not exist, or its leader does not respond in time.
     #[boxed]
     pub async fn purge_queue(&self, name: &str) -> Result<u64, Error> {
         let call = self.caller.start_purge(name)?;
@@ -226,9 +202,6 @@ impl Session {
     }
 
     /// Returns a page of queues sorted by name, and whether more follow.
-    ///
-    /// # Errors
-    /// The limit is out of range, or the node has no catalog yet.
     #[boxed]
     pub async fn list_queues(
         &self,
@@ -241,9 +214,6 @@ impl Session {
     }
 
     /// Returns those of the named queues that exist and that the client may see, with their counts.
-    ///
-    /// # Errors
-    /// The client has exceeded its request rate.
     #[boxed]
     pub async fn count_queues(&self, mut names: Vec<String>) -> Result<Vec<QueueListing>, Error> {
         let call = self.caller.start(Verb::ListQueues, "")?;
@@ -278,9 +248,6 @@ impl Session {
     }
 
     /// Leases messages, waiting until at least one is available or the wait times out.
-    ///
-    /// # Errors
-    /// The queue does not exist, the request is invalid, or the leader does not respond in time.
     pub async fn receive(&self, mut receive: Receive) -> Result<Vec<Message>, Error> {
         let call = self.caller.start(Verb::Receive, &receive.queue)?;
         if self.caller.protocol == Protocol::Amqp {
@@ -312,9 +279,6 @@ impl Session {
 
     /// Like [`settle`](Self::settle), but the leader may wait until `deferred_until` for another
     /// write, so that the two share a commit.
-    ///
-    /// # Errors
-    /// As [`settle`](Self::settle).
     pub async fn settle_by(
         &self,
         queue: &str,
@@ -334,9 +298,6 @@ impl Session {
     }
 
     /// Returns messages without leasing or changing them.
-    ///
-    /// # Errors
-    /// The queue does not exist, or its leader does not respond in time.
     #[boxed]
     pub async fn peek(&self, queue: &str, from: u64, max: u32) -> Result<PeekPage, Error> {
         let call = self.caller.start(Verb::Peek, queue)?;
@@ -371,9 +332,6 @@ impl Session {
 
     /// Detaches a consumer, so that another one can take over immediately. Returns whether its
     /// unsettled messages were released too; otherwise the caller must release them.
-    ///
-    /// # Errors
-    /// The queue does not exist, or its leader does not respond in time.
     #[boxed]
     pub async fn detach(
         &self,
@@ -387,9 +345,6 @@ impl Session {
     }
 
     /// Starts a redrive, which moves messages to another queue. Returns the redrive's number.
-    ///
-    /// # Errors
-    /// The queue does not exist, the request is invalid, or the leader does not respond in time.
     #[boxed]
     pub async fn start_redrive(&self, mut redrive: Redrive) -> Result<u64, Error> {
         let call = self.authorize_redrive(&mut redrive).await?;
@@ -398,9 +353,6 @@ impl Session {
     }
 
     /// Starts a redrive, and returns a handle for following its progress.
-    ///
-    /// # Errors
-    /// The queue does not exist, the request is invalid, or the leader does not respond in time.
     #[boxed]
     pub async fn redrive(&self, mut redrive: Redrive) -> Result<RedriveHandle, Error> {
         let call = self.authorize_redrive(&mut redrive).await?;
@@ -412,9 +364,6 @@ impl Session {
     }
 
     /// Returns the running and the most recently finished redrives of a queue.
-    ///
-    /// # Errors
-    /// The queue does not exist, or its leader does not respond in time.
     #[boxed]
     pub async fn redrives(&self, queue: &str) -> Result<Vec<Task>, Error> {
         let call = self.caller.start(Verb::ListRedrives, queue)?;
@@ -424,9 +373,6 @@ impl Session {
     }
 
     /// Returns the current state of a redrive.
-    ///
-    /// # Errors
-    /// The queue or redrive does not exist, or the queue's leader does not respond in time.
     #[boxed]
     pub async fn describe_redrive(&self, queue: &str, number: u64) -> Result<Task, Error> {
         let call = self.caller.start(Verb::ListRedrives, queue)?;
@@ -449,9 +395,6 @@ impl Session {
     }
 
     /// Cancels a redrive. Messages that were already moved are not moved back.
-    ///
-    /// # Errors
-    /// The queue or redrive does not exist, or the queue's leader does not respond in time.
     #[boxed]
     pub async fn cancel_redrive(&self, queue: &str, number: u64) -> Result<Status, Error> {
         let detail = || format!("redrive={number}");

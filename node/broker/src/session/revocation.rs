@@ -28,9 +28,6 @@ impl Session {
 
     /// Returns those of a gateway's `receipts` whose leases have ended. Like
     /// [`release_held`](Self::release_held), it checks no permission.
-    ///
-    /// # Errors
-    /// The queue does not exist, or its leader does not respond in time.
     pub async fn ended_leases(
         &self,
         queue: &str,

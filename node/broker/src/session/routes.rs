@@ -163,9 +163,6 @@ impl Session {
 
     /// Returns the queues to which a redrive without a target can move messages, and limits the
     /// redrive to the messages that were examined. `None` if there are too many to examine.
-    ///
-    /// # Errors
-    /// The client may not redrive the queue, it does not exist, or its leader does not respond.
     #[boxed]
     pub async fn redrive_origins(
         &self,

@@ -85,9 +85,6 @@ impl Session {
 
     /// Like [`get_schema`](Self::get_schema), but `subject` selects the context of an id, as it
     /// does in Confluent's registry. The empty name selects the default context.
-    ///
-    /// # Errors
-    /// As [`get_schema`](Self::get_schema).
     #[boxed]
     pub async fn get_schema_for(&self, key: SchemaKey, subject: &str) -> Result<SchemaInfo, Error> {
         let call = self.caller.start(Verb::GetSchema, "")?;
@@ -95,9 +92,6 @@ impl Session {
     }
 
     /// Returns a Protobuf schema as a `FileDescriptorProto` in base64; `None` for other formats.
-    ///
-    /// # Errors
-    /// As [`get_schema`](Self::get_schema).
     #[boxed]
     pub async fn serialized_schema(&self, key: SchemaKey) -> Result<Option<String>, Error> {
         let call = self.caller.start(Verb::GetSchema, "")?;
@@ -109,9 +103,6 @@ impl Session {
     }
 
     /// Returns one version of a subject.
-    ///
-    /// # Errors
-    /// The permission is missing, or the subject or version does not exist.
     #[boxed]
     pub async fn get_schema_version(
         &self,
@@ -125,9 +116,6 @@ impl Session {
 
     /// Returns the versions of a subject, oldest first. Their definitions are empty unless the
     /// client may read the subject.
-    ///
-    /// # Errors
-    /// The permission is missing, or the subject does not exist.
     #[boxed]
     pub async fn list_schema_versions(
         &self,
@@ -145,9 +133,6 @@ impl Session {
     }
 
     /// Returns the ids of the live schemas that refer to a version.
-    ///
-    /// # Errors
-    /// The permission is missing, or the subject or version does not exist.
     #[boxed]
     pub async fn schema_referenced_by(
         &self,
@@ -159,9 +144,6 @@ impl Session {
     }
 
     /// Returns the names of the subjects that the client may describe, sorted.
-    ///
-    /// # Errors
-    /// The catalog is unavailable.
     #[boxed]
     pub async fn list_subjects(&self, page: Subjects) -> Result<Vec<String>, Error> {
         let call = self.caller.start(Verb::ListSubjects, "")?;
@@ -171,9 +153,6 @@ impl Session {
 
     /// Summarizes the subjects that the client may describe, sorted by name. Includes those whose
     /// versions are all soft-deleted.
-    ///
-    /// # Errors
-    /// The catalog is unavailable.
     #[boxed]
     pub async fn summarize_subjects(&self) -> Result<Vec<SubjectSummary>, Error> {
         let call = self.caller.start(Verb::ListSubjects, "")?;
@@ -183,9 +162,6 @@ impl Session {
 
     /// Returns the versions of the subjects that the client may read, sorted by subject and number.
     /// The page's limit counts versions.
-    ///
-    /// # Errors
-    /// The catalog is unavailable.
     #[boxed]
     pub async fn list_schemas(
         &self,
@@ -227,9 +203,6 @@ impl Session {
 
     /// Returns the settings of a subject, which need not exist, or for the empty name those of the
     /// registry.
-    ///
-    /// # Errors
-    /// The permission is missing, or the name is invalid.
     #[boxed]
     pub async fn schema_config(&self, subject: &str) -> Result<Configs, Error> {
         let verb =
@@ -255,9 +228,6 @@ impl Session {
     }
 
     /// Returns the converters of a subject, oldest first.
-    ///
-    /// # Errors
-    /// The permission is missing, or the subject does not exist.
     #[boxed]
     pub async fn list_converters(&self, subject: &str) -> Result<Vec<Converter>, Error> {
         let call = self.caller.start(Verb::ListConverters, subject)?;

@@ -39,9 +39,6 @@ impl Session {
     }
 
     /// Checks that the client may be a member of a share group.
-    ///
-    /// # Errors
-    /// Permission is denied, or the name is invalid.
     pub fn check_share_member(&self, group: &str) -> Result<(), Error> {
         self.caller.check(Verb::ShareFetch, group)?;
         self.services.groups.check_share(group)
@@ -116,9 +113,6 @@ impl Session {
 
     /// Returns a share group's progress in the selected partitions that the client may see. Another
     /// type of group has none.
-    ///
-    /// # Errors
-    /// Permission is denied, or a shard is unavailable.
     #[boxed]
     pub async fn share_progress(
         &self,

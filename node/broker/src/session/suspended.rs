@@ -10,9 +10,6 @@ use crate::session::Session;
 impl Session {
     /// Returns the keys of up to `limit` bindings of an exchange. Skips bindings that are suspended
     /// because their queue was deleted.
-    ///
-    /// # Errors
-    /// The client has no permission on the exchange, or the catalog is not current.
     pub fn active_keys(&self, exchange: &str, limit: usize) -> Result<Vec<String>, Error> {
         self.caller.authorize_verb(Verb::DescribeExchange, exchange)?;
         self.services.queues.active_keys(exchange, limit)
@@ -20,9 +17,6 @@ impl Session {
 
     /// Returns the SNS subscriptions of an exchange that can be reactivated: their queue was
     /// deleted, and has been recreated.
-    ///
-    /// # Errors
-    /// The client has no permission on the exchange.
     pub fn resumable_bindings(&self, exchange: &str) -> Result<Vec<BindingInfo>, Error> {
         self.caller.authorize_verb(Verb::DescribeExchange, exchange)?;
         Ok(self.services.queues.resumable_bindings(exchange))
@@ -30,9 +24,6 @@ impl Session {
 
     /// Returns the SNS subscriptions of an exchange whose delivery depends on a queue policy, or
     /// that have a dead-letter queue.
-    ///
-    /// # Errors
-    /// The client has no permission on the exchange, or the catalog is not current.
     pub fn subscribers(&self, exchange: &str) -> Result<Vec<Subscriber>, Error> {
         self.caller.authorize_verb(Verb::DescribeExchange, exchange)?;
         self.services.queues.subscribers(exchange)
@@ -40,9 +31,6 @@ impl Session {
 
     /// Reactivates a binding whose queue was deleted and has been recreated with the id `queue`.
     /// Does nothing if the binding or the new queue no longer exists.
-    ///
-    /// # Errors
-    /// The client lacks permission to create the binding, or the catalog is unavailable.
     #[boxed]
     pub async fn resume_binding(&self, listed: &BindingInfo, queue: u64) -> Result<(), Error> {
         let call = self.start_bind(Verb::Bind, &listed.spec)?;

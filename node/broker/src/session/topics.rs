@@ -32,9 +32,6 @@ impl Session {
 
     /// Like [`create_topic`](Self::create_topic), for a Kafka client. Stores its configs. The
     /// topic has Kafka's default retention, and compaction spares its recent records.
-    ///
-    /// # Errors
-    /// As [`create_topic`](Self::create_topic).
     #[boxed]
     pub async fn create_topic_with_configs(
         &self,
@@ -85,9 +82,6 @@ impl Session {
     }
 
     /// Raises a topic's partition count to `total`, or only validates that. Returns the new count.
-    ///
-    /// # Errors
-    /// The topic does not exist, `total` is invalid, or the catalog is unavailable.
     #[boxed]
     pub async fn add_partitions(
         &self,
@@ -103,9 +97,6 @@ impl Session {
     }
 
     /// Changes settings of a topic. Returns all of its settings after the change.
-    ///
-    /// # Errors
-    /// The topic does not exist, a setting is invalid, or the catalog is unavailable.
     #[boxed]
     pub async fn alter_topic(
         &self,
@@ -118,9 +109,6 @@ impl Session {
     }
 
     /// Like [`alter_topic`](Self::alter_topic), and changes the configs of Kafka clients.
-    ///
-    /// # Errors
-    /// As [`alter_topic`](Self::alter_topic).
     #[boxed]
     pub async fn alter_topic_with_configs(
         &self,
@@ -162,9 +150,6 @@ impl Session {
     }
 
     /// Deletes a topic with its records. The name can be reused as soon as this returns.
-    ///
-    /// # Errors
-    /// The topic does not exist, or the catalog is unavailable.
     #[boxed]
     pub async fn delete_topic(&self, topic: &str) -> Result<(), Error> {
         let _turn = self.turn().await;
@@ -184,9 +169,6 @@ impl Session {
     }
 
     /// Returns a topic's settings, and the placement and size of each partition.
-    ///
-    /// # Errors
-    /// The topic does not exist, or the catalog is unavailable.
     #[boxed]
     pub async fn describe_topic(&self, topic: &str) -> Result<TopicDescription, Error> {
         self.describe_topic_until(topic, self.services.node.default_deadline()).await
@@ -194,9 +176,6 @@ impl Session {
 
     /// Like [`describe_topic`](Self::describe_topic). Sizes that have not arrived by `deadline` are
     /// unknown.
-    ///
-    /// # Errors
-    /// As [`describe_topic`](Self::describe_topic).
     #[boxed]
     pub async fn describe_topic_until(
         &self,
@@ -238,9 +217,6 @@ impl Session {
     }
 
     /// Returns a page of topics sorted by name, and whether more follow.
-    ///
-    /// # Errors
-    /// `limit` is out of range, or the node has no catalog yet.
     pub fn list_topics(
         &self,
         prefix: &str,
@@ -254,9 +230,6 @@ impl Session {
     }
 
     /// Returns the first grace periods whose names follow `after`.
-    ///
-    /// # Errors
-    /// A shard is unavailable.
     #[boxed]
     pub async fn describe_grace(&self, after: &str) -> Result<GracePage, Error> {
         let call = self.caller.start(Verb::DescribeGrace, "")?;
@@ -264,9 +237,6 @@ impl Session {
     }
 
     /// Ends grace periods, or lets a queue deliver its expired messages.
-    ///
-    /// # Errors
-    /// The name is unknown, or the catalog is unavailable.
     #[boxed]
     pub async fn change_grace(&self, request: GraceRequest<'_>) -> Result<(), Error> {
         let call = match request {
@@ -327,9 +297,6 @@ impl Session {
     }
 
     /// Returns nodes, topics and partition leaders.
-    ///
-    /// # Errors
-    /// The node has no catalog yet.
     pub fn metadata(&self, selection: TopicSelector) -> Result<Metadata, Error> {
         let call = self.caller.start(Verb::Metadata, "")?;
         let visible = self.visible_names();

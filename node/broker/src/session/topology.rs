@@ -14,9 +14,6 @@ use crate::topology::{Graph, Path};
 
 impl Session {
     /// Returns all exchanges with their numbers of bindings, sorted by name.
-    ///
-    /// # Errors
-    /// The client exceeds its request rate limit.
     pub fn exchange_descriptions(&self) -> Result<Vec<Description>, Error> {
         let call = self.caller.start(Verb::ListExchanges, "")?;
         let mut all: Vec<Description> = self.services.node.catalog.read(|catalog| {
@@ -34,9 +31,6 @@ impl Session {
 
     /// Returns the exchanges and bindings around an exchange. `search` selects among its own
     /// sources and bindings, by name or key.
-    ///
-    /// # Errors
-    /// The exchange does not exist, or the client may not describe it.
     #[boxed]
     pub async fn exchange_graph(&self, name: &str, search: &str) -> Result<Graph, Error> {
         let call = self.caller.start(Verb::DescribeExchange, name)?;
@@ -62,9 +56,6 @@ impl Session {
 
     /// Returns the path that a published message would take, without publishing it. It does not
     /// check whether the destinations would accept the message.
-    ///
-    /// # Errors
-    /// The exchange does not exist, a key or header is invalid, or the catalog is unavailable.
     #[boxed]
     pub async fn preview_route(
         &self,

@@ -39,9 +39,6 @@ impl Session {
     }
 
     /// Returns how many of a queue's messages were sent, processed and failed.
-    ///
-    /// # Errors
-    /// The queue does not exist, or its leader does not respond in time.
     #[boxed]
     pub async fn describe_processing(
         &self,

@@ -20,9 +20,6 @@ fn socket_name(base_port: u16, nodes: u16) -> String {
 
 /// Lets other `kontiki` commands discover this `kontiki dev` cluster, for as long as the Tokio
 /// runtime runs.
-///
-/// # Errors
-/// The socket cannot be bound.
 pub fn announce(base_port: u16, nodes: u16) -> io::Result<()> {
     let listener = kontiki_platform::bind_named_socket(&socket_name(base_port, nodes))?;
     listener.set_nonblocking(true)?;

@@ -29,9 +29,6 @@ pub enum KeyCommand {
 }
 
 /// Runs a `kontiki key` subcommand.
-///
-/// # Errors
-/// The key file cannot be read or written.
 pub fn run(command: KeyCommand, globals: &Globals) -> Result<(), CommandError> {
     let (keys, file) = match command {
         KeyCommand::Generate { file: None } => {

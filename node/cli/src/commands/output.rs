@@ -51,9 +51,6 @@ pub(super) fn dry_run_notice(is_dry_run: bool) {
 }
 
 /// Prints text unescaped. A broken pipe, as with `| head`, is not an error.
-///
-/// # Errors
-/// Writing to standard output failed.
 pub fn print(text: &str) -> Result<(), CommandError> {
     let mut out = io::stdout().lock();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {

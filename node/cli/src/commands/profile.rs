@@ -82,9 +82,6 @@ fn name(text: &str) -> Result<String, &'static str> {
 }
 
 /// Runs a `kontiki profile` subcommand.
-///
-/// # Errors
-/// The profile is missing or invalid, or its file cannot be read or written.
 pub fn run(
     command: ProfileCommand,
     mut globals: Globals,

@@ -22,9 +22,6 @@ pub struct SimArgs {
 }
 
 /// Replaces this process with the simulation program, which determines the exit status.
-///
-/// # Errors
-/// The program is not found or fails to start.
 pub fn run(args: &SimArgs) -> Result<(), Failure> {
     let program = find().ok_or_else(|| {
         let error = anyhow!(

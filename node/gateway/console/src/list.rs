@@ -43,9 +43,6 @@ pub(crate) type Column<T> = (&'static str, fn(&T) -> f64);
 
 impl ListQuery {
     /// Parses a query string. Unknown parameters are ignored.
-    ///
-    /// # Errors
-    /// Returns the first invalid parameter.
     pub(crate) fn parse(text: &str) -> Result<Self, Error> {
         if text.len() > QUERY_BYTES_MAX {
             let expected = format!("at most {QUERY_BYTES_MAX}");

@@ -112,9 +112,6 @@ impl Options {
     }
 
     /// Checks that single sign-on has the settings that it needs.
-    ///
-    /// # Errors
-    /// As [`validate`](Self::validate).
     pub fn validate_login(&self, access: &access::Options) -> Result<(), (&'static str, String)> {
         let Some(client_id) = &self.oidc_client_id else {
             let has_files = self.oidc_client_secret_file.is_some()

@@ -77,9 +77,6 @@ impl Definition {
     }
 
     /// The inverse of [`to_json`](Self::to_json).
-    ///
-    /// # Errors
-    /// The text is not a definition.
     pub fn from_json(text: &str) -> Result<Self, Error> {
         ownership::from_json(text)?.0.ok_or_else(|| invalid("invalid definition: no kind").error)
     }

@@ -65,9 +65,6 @@ pub fn export<'a>(
 /// their problems. One text may name their [`Owner`], which rules, bindings, permissions and
 /// `prune` require. Of the owner's objects without a definition, those three kinds and all in
 /// `prune` are deleted.
-///
-/// # Errors
-/// As [`export`].
 pub fn plan<'a>(
     session: &'a Session,
     definitions: &'a [String],

@@ -110,9 +110,6 @@ impl Options {
     }
 
     /// Checks every setting against its documented range.
-    ///
-    /// # Errors
-    /// Names the first setting that is out of range.
     pub fn validate(&self) -> Result<(), InvalidOption> {
         const KIB: u64 = 1 << 10;
         const MIB: u64 = 1 << 20;

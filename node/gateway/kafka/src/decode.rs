@@ -16,9 +16,6 @@ const UNCHECKED_LENGTH_MAX: usize = 4_096;
 const READS_MAX: u32 = 2_000_000;
 
 /// Decodes a request body. `compact`: whether `version` is a flexible version, with varint lengths.
-///
-/// # Errors
-/// The reason why the bytes are not a valid request.
 pub(crate) fn message<T: Decodable>(
     bytes: &Bytes,
     version: i16,
@@ -38,9 +35,6 @@ pub(crate) fn message<T: Decodable>(
 }
 
 /// Decodes a request header. Returns it with the remaining bytes.
-///
-/// # Errors
-/// The reason why the bytes are not a valid header.
 pub(crate) fn header(bytes: Bytes, version: i16) -> Result<(RequestHeader, Bytes), String> {
     // A request header contains no arrays, so there are no array lengths to check.
     let mut guarded = GuardedBuf { unchecked: true, ..GuardedBuf::new(bytes, version >= 2) };

@@ -51,9 +51,6 @@ impl Default for Options {
 
 impl Options {
     /// Checks every setting against its documented range.
-    ///
-    /// # Errors
-    /// The first setting that is out of range.
     pub fn validate(&self) -> Result<(), InvalidOption> {
         const KIB: u64 = 1 << 10;
         const MIB: u64 = 1 << 20;

@@ -27,9 +27,6 @@ impl Default for Options {
 
 impl Options {
     /// Checks every setting against its documented range.
-    ///
-    /// # Errors
-    /// Returns the first setting that is out of range.
     pub fn validate(&self) -> Result<(), InvalidOption> {
         let rows = [
             ("requests_max", self.requests_max as u64, 1, 256),

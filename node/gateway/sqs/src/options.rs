@@ -73,9 +73,6 @@ fn invalid_text(field: &'static str, value: &str, expected: &str) -> InvalidOpti
 
 impl Options {
     /// Checks every setting against its documented range.
-    ///
-    /// # Errors
-    /// The first setting that is invalid.
     pub fn validate(&self) -> Result<(), InvalidOption> {
         let rows = [
             ("request_bytes_max", self.request_bytes_max as u64, 64 << 10, 64 << 20),

@@ -49,9 +49,6 @@ pub enum BodyError<E = hyper::Error> {
 
 /// Reads a whole body, and returns it with its memory reservation. Sends `100 Continue` first if
 /// the client expects it.
-///
-/// # Errors
-/// See [`BodyError`].
 pub async fn read_body<B: Body<Data = Bytes> + Unpin>(
     mut body: B,
     memory: &Arc<Memory>,

@@ -30,9 +30,6 @@ pub(super) struct Certificate {
 
 impl Certificate {
     /// Parses a DER-encoded certificate.
-    ///
-    /// # Errors
-    /// The bytes are not a valid certificate.
     pub(super) fn parse(der: &[u8]) -> Result<Self, String> {
         let (_, certificate) = parse_x509_certificate(der).map_err(|error| error.to_string())?;
         let mut names = Vec::new();

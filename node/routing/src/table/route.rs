@@ -31,9 +31,6 @@ impl Table {
     /// Like [`Table::route`], for a message with several routing keys (AMQP's CC and BCC headers).
     /// The message follows the bindings that match any key, and goes to an alternate exchange only
     /// if no key matches. With no keys, only exchanges that ignore the routing key match.
-    ///
-    /// # Errors
-    /// Same as [`Table::route`].
     pub fn route_keys<H: Headers + ?Sized>(
         &self,
         exchange: &str,
@@ -48,9 +45,6 @@ impl Table {
     /// queue or has a condition. A rejected binding counts as not matching. An undecided one is not
     /// followed, but suppresses the alternate exchange, so the result is provisional. `accept` is
     /// called once per binding and key, until it accepts that destination.
-    ///
-    /// # Errors
-    /// Same as [`Table::route`].
     pub fn route_where<H: Headers + ?Sized>(
         &self,
         exchange: &str,

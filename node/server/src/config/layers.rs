@@ -78,9 +78,6 @@ impl Layer {
 
     /// Parses one setting from a key, such as `raft.heartbeat_ms`, and a TOML value or unquoted
     /// string. Durations and sizes may have a unit, as in `30s`.
-    ///
-    /// # Errors
-    /// The setting is unknown or the value is invalid.
     pub fn setting(origin: &str, key: &str, value: &str) -> Result<Self, ConfigError> {
         let parsed = format!("value = {value}").parse::<Table>().ok();
         let parsed = parsed.and_then(|mut table| table.remove("value"));

@@ -94,9 +94,6 @@ type SettingError = (&'static str, String);
 
 impl NodeOptions {
     /// Validates the addresses and the join settings, without accessing the file system or network.
-    ///
-    /// # Errors
-    /// Returns the first invalid setting.
     pub fn validate(&self) -> Result<(), SettingError> {
         for (key, address) in [
             ("client_listen", Some(&self.client_listen)),

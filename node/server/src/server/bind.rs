@@ -131,9 +131,6 @@ impl Listeners {
     }
 
     /// Binds all listeners.
-    ///
-    /// # Errors
-    /// An address cannot be bound.
     pub async fn bind(
         config: &Config,
         metrics: &Metrics,

@@ -106,9 +106,6 @@ pub struct Storage {
 
 impl Storage {
     /// Opens both stores. Recovery after a crash may take a while.
-    ///
-    /// # Errors
-    /// An I/O error occurred, or the data is corrupt.
     pub async fn open(
         data_dir: &DataDir,
         config: &Config,
@@ -245,9 +242,6 @@ fn spec(config: &Config, gateways: Vec<(String, String)>, encryption: NodeEncryp
 /// Runs the Raft log writer on its own thread, where it may block on disk I/O. The returned future
 /// reports finished writes to their callers. It is woken through a socket, which wakes one Tokio
 /// worker where a normal waker would wake two.
-///
-/// # Errors
-/// The thread or the socket pair cannot be created.
 pub fn committer(
     mut committer: Committer,
 ) -> io::Result<impl Future<Output = Result<(), String>> + Send> {

@@ -56,9 +56,6 @@ impl LifecycleState {
 }
 
 /// Runs a node until it receives a shutdown signal.
-///
-/// # Errors
-/// Startup failed or a fatal error occurred.
 pub async fn run(config: Config, dev: DevOptions) -> Result<(), Failure> {
     let telemetry = Telemetry::install(&config.telemetry, config.node.id)
         .map_err(|error| Failure::new(Exit::Usage, error))?;

@@ -67,10 +67,6 @@ impl fmt::Debug for UserChange {
 
 impl Authenticator {
     /// Creates a user.
-    ///
-    /// # Errors
-    /// The name, a role, the password or the quota is invalid, the user exists, or the catalog is
-    /// unavailable.
     #[boxed]
     pub async fn create_user(&self, new: NewUser) -> Result<(), Error> {
         let NewUser { name, password, roles, quota } = new;
@@ -85,10 +81,6 @@ impl Authenticator {
     }
 
     /// Changes a user.
-    ///
-    /// # Errors
-    /// The user does not exist, a role, the password or the quota is invalid, or the catalog is
-    /// unavailable.
     #[boxed]
     pub async fn alter_user(&self, change: UserChange) -> Result<(), Error> {
         let UserChange { name, password, roles, disabled, quota } = change;
@@ -103,9 +95,6 @@ impl Authenticator {
 
     /// Changes some limits of a user's quota and keeps the others. A user without a quota starts
     /// from this node's default quota.
-    ///
-    /// # Errors
-    /// The user does not exist, a limit is out of range, or the catalog is unavailable.
     #[boxed]
     pub async fn alter_user_limits(&self, name: String, change: QuotaChange) -> Result<(), Error> {
         if change == QuotaChange::default() {
@@ -137,9 +126,6 @@ impl Authenticator {
     }
 
     /// Makes the origin of a user without a password unknown.
-    ///
-    /// # Errors
-    /// The user does not exist, or the catalog is unavailable.
     #[boxed]
     pub async fn doubt_user(&self, name: String) -> Result<(), Error> {
         let alter = AlterUser { name, origin: Some(Origin::Unknown), ..AlterUser::default() };
@@ -148,9 +134,6 @@ impl Authenticator {
 
     /// Keeps tokens and certificates from reaching a user whose password was not exported, until
     /// the user gets a password or is declared.
-    ///
-    /// # Errors
-    /// The user does not exist, or the catalog is unavailable.
     #[boxed]
     pub async fn mark_password_lost(&self, name: String) -> Result<(), Error> {
         check_password_owner(&name)?;
@@ -164,9 +147,6 @@ impl Authenticator {
     }
 
     /// Sets a user's password from a RabbitMQ password hash.
-    ///
-    /// # Errors
-    /// The user does not exist, the hash is malformed, or the catalog is unavailable.
     #[boxed]
     pub async fn import_password(&self, name: String, hash: &str) -> Result<(), Error> {
         let expected = "Base64 of a 4-byte salt followed by a SHA-256, SHA-512 or MD5 hash";
@@ -254,9 +234,6 @@ impl Authenticator {
     }
 
     /// Deletes an access key.
-    ///
-    /// # Errors
-    /// The user or key does not exist, or the catalog is unavailable.
     #[boxed]
     pub async fn delete_key(&self, name: String, id: String) -> Result<(), Error> {
         self.change_keys(AlterUser { name, remove_key: Some(id), ..AlterUser::default() }).await
@@ -271,9 +248,6 @@ impl Authenticator {
     }
 
     /// Creates a role.
-    ///
-    /// # Errors
-    /// The name is invalid, the role exists, or the catalog is unavailable.
     #[boxed]
     pub async fn create_role(&self, name: String) -> Result<(), Error> {
         rules::check_spaces("role", &name)?;
@@ -290,9 +264,6 @@ impl Authenticator {
     }
 
     /// Adds a rule. Returns its number and whether it already existed.
-    ///
-    /// # Errors
-    /// The role does not exist, a name is invalid, or the catalog is unavailable.
     #[boxed]
     pub async fn add_rule(&self, rule: Rule) -> Result<(u64, bool), Error> {
         self.node().catalog.read(|catalog| rules::check_rule(&rule, catalog))?;
@@ -307,9 +278,6 @@ impl Authenticator {
     }
 
     /// Deletes a rule.
-    ///
-    /// # Errors
-    /// The rule does not exist, or the catalog is unavailable.
     #[boxed]
     pub async fn delete_rule(&self, number: u64) -> Result<(), Error> {
         self.propose_change(Command::DeleteRule { number }).await

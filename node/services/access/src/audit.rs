@@ -65,9 +65,6 @@ pub(crate) struct AuditLog {
 
 impl AuditLog {
     /// Opens the audit file at `path`. Without a path, events go to the node's log.
-    ///
-    /// # Errors
-    /// The file cannot be opened for writing.
     pub(crate) fn open(path: Option<&Path>) -> io::Result<Self> {
         let Some(path) = path else { return Ok(Self::default()) };
         let file = OpenOptions::new().create(true).append(true).open(path)?;

@@ -100,9 +100,6 @@ fn sources(options: &Options) -> Vec<(Source, String, PathBuf)> {
 
 impl Options {
     /// Reads and parses the administrator, metrics token and JWKS files.
-    ///
-    /// # Errors
-    /// A file is unreadable or invalid.
     pub fn check_files(&self) -> Result<(), String> {
         SecretFiles::default().load(self, &mut Secrets::default()).1
     }

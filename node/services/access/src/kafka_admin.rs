@@ -96,9 +96,6 @@ impl Authenticator {
     }
 
     /// Rejects an ACL that is invalid, or that denies something and would not be enforced.
-    ///
-    /// # Errors
-    /// The error names the reason.
     pub fn check_acl(&self, acl: &Acl) -> Result<(), Error> {
         acls::check(acl, self.node().feature_level())?;
         if acl.allow {
@@ -179,9 +176,6 @@ impl Authenticator {
     }
 
     /// Changes the rates of a client quota, or only validates the change.
-    ///
-    /// # Errors
-    /// A name is invalid, or the catalog is unavailable.
     #[boxed]
     pub async fn alter_client_quota(
         &self,

@@ -202,9 +202,6 @@ impl Options {
     }
 
     /// Checks every setting against its documented range.
-    ///
-    /// # Errors
-    /// Returns the first setting that is out of range.
     pub fn validate(&self) -> Result<(), InvalidOption> {
         let bytes = self.bytes_per_s_max;
         let bytes = if bytes == 0 { BYTES_PER_S_MIN } else { bytes };

@@ -21,9 +21,6 @@ struct Document {
 
 impl Permission {
     /// Compiles the JSON document of a permission.
-    ///
-    /// # Errors
-    /// A pattern is missing or invalid.
     pub fn parse(json: &str) -> Result<Self, Error> {
         let expected = "the patterns configure, write and read";
         let Document { configure, write, read } = serde_json::from_str(json)

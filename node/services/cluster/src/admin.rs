@@ -142,9 +142,6 @@ impl Cluster {
     }
 
     /// Like [`move_shard`](Self::move_shard), and makes the first node the preferred leader.
-    ///
-    /// # Errors
-    /// As [`move_shard`](Self::move_shard).
     #[boxed]
     pub async fn reassign_shard(&self, shard: ShardId, order: ReplicaOrder) -> Result<(), Error> {
         self.move_shard(shard, order.nodes.clone()).await?;
@@ -209,9 +206,6 @@ impl Cluster {
     /// Balances replicas and leaders across the nodes, unpins all shards, and forgets the preferred
     /// leaders of Kafka's reassignments. Nothing moves to a node that is unreachable, or whose disk
     /// is full or stalled. With `dry_run`, only returns the plan.
-    ///
-    /// # Errors
-    /// The catalog is unavailable.
     #[boxed]
     pub async fn rebalance(&self, dry_run: bool) -> Result<RebalanceResponse, Error> {
         let described = self.describe().await;

@@ -48,9 +48,6 @@ impl Autopilot {
 
 impl Cluster {
     /// Sets the autopilot's mode. Running moves continue.
-    ///
-    /// # Errors
-    /// The catalog is unavailable.
     #[boxed]
     pub async fn set_autopilot(&self, mode: AutopilotMode) -> Result<(), Error> {
         self.propose(Command::SetAutopilot(mode)).await?;

@@ -137,9 +137,6 @@ impl Default for Options {
 
 impl Options {
     /// Checks every setting against its documented range.
-    ///
-    /// # Errors
-    /// The first setting that is out of range.
     pub fn validate(&self) -> Result<(), kontiki_shards::InvalidOption> {
         let rows: [(&'static str, u64, u64, u64); 7] = [
             ("cluster.shards", self.shards.into(), 1, 4_096),
@@ -247,9 +244,6 @@ struct Inner {
 
 impl Cluster {
     /// Creates the handle. Nothing happens until [`run`](Self::run) is called.
-    ///
-    /// # Errors
-    /// A setting is out of range.
     pub fn new(start: Start) -> Result<Self, kontiki_shards::InvalidOption> {
         start.options.validate()?;
         let node = start.spec.node;

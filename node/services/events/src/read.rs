@@ -35,9 +35,6 @@ const PAUSE_MAX: Duration = Duration::from_millis(250);
 
 impl Events {
     /// Returns one page of events. It reflects every append that was acknowledged before the call.
-    ///
-    /// # Errors
-    /// The request is invalid, or the store does not exist or is unavailable.
     #[boxed]
     pub async fn read(&self, store: &str, read: Read) -> Result<Page, Error> {
         loop {
@@ -51,9 +48,6 @@ impl Events {
 
     /// Returns the next events of a subscription, and waits for them if there are none. While a
     /// node lacks memory for reads, it returns no events instead of failing.
-    ///
-    /// # Errors
-    /// The request is invalid, or the store does not exist or is unavailable.
     pub async fn poll(&self, store: &str, poll: Poll) -> Result<Polled, Error> {
         let Poll { source, filter, start, limit, wait, complete_from } = poll;
         let read = Read { source, filter, start, limit, complete_from, ..Read::default() };
@@ -91,9 +85,6 @@ impl Events {
     }
 
     /// Returns the state and the limits of a stream, which need not exist.
-    ///
-    /// # Errors
-    /// The name is invalid, or the store does not exist or is unavailable.
     #[boxed]
     pub async fn describe_stream(&self, store: &str, stream: &str) -> Result<StreamRow, Error> {
         let read = Read { source: Source::Stream(stream.to_owned()), ..Read::default() };

@@ -32,9 +32,6 @@ pub async fn request(node: &Node, at: PartitionLocation, offset: u64) -> Result<
 }
 
 /// Handles a [`request`] on the leader.
-///
-/// # Errors
-/// As [`request`].
 pub async fn serve(
     reading: &ReadContext<'_>,
     partition: PartitionId,

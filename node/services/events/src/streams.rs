@@ -38,9 +38,6 @@ impl Events {
     }
 
     /// Deletes a stream that has the `expected` state.
-    ///
-    /// # Errors
-    /// The name is invalid, or the store is unavailable.
     #[boxed]
     pub async fn delete_stream(
         &self,

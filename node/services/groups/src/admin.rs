@@ -26,9 +26,6 @@ pub struct GroupPage {
 impl Groups {
     /// Lists up to `limit` groups whose names sort after `after`. A `limit` of 0 selects the
     /// default.
-    ///
-    /// # Errors
-    /// The limit is out of range, or the catalog is not available yet.
     #[boxed]
     pub async fn list(
         &self,
@@ -89,9 +86,6 @@ impl Groups {
     }
 
     /// Returns a group's state and members.
-    ///
-    /// # Errors
-    /// The group does not exist, or its coordinator is unavailable.
     #[boxed]
     pub async fn describe(&self, group: &str, routing: Routing) -> Result<GroupDescription, Error> {
         self.call_leader(group, Describe(), routing).await

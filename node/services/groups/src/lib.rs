@@ -107,17 +107,11 @@ impl Groups {
     }
 
     /// Returns the node that coordinates a group, if it is known.
-    ///
-    /// # Errors
-    /// The group name is invalid, or the catalog is not available yet.
     pub fn coordinator(&self, name: &str) -> Result<Option<NodeId>, Error> {
         Ok(self.node.router.leader(self.shard_of(name)?))
     }
 
     /// Returns the shard that stores a group.
-    ///
-    /// # Errors
-    /// The group name is invalid, or the catalog is not available yet.
     pub fn shard_of(&self, name: &str) -> Result<ShardId, Error> {
         if mutant::is(Mutant::GrowthRehashesGroups) {
             let all = self.node.catalog.read(|it| it.cluster().map(|one| one.shard_count));

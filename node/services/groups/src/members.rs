@@ -9,9 +9,6 @@ use crate::request::CallCoordinator;
 impl Groups {
     /// Sends a request to a group's coordinator. The call can block for long: a join, for example,
     /// waits for all other members.
-    ///
-    /// # Errors
-    /// The coordinator rejects the request or is unavailable.
     #[boxed]
     pub async fn call_coordinator(
         &self,

@@ -135,9 +135,6 @@ impl Drop for GaugeGuard {
 impl Groups {
     /// Creates the membership of a client that is connected to this node. The member joins on the
     /// first call of [`next`](Membership::next).
-    ///
-    /// # Errors
-    /// The group name is invalid, or the catalog is not available yet.
     pub fn membership(self: &Arc<Self>, mut join: Join) -> Result<Membership, Error> {
         self.shard_of(&join.group)?;
         let resumes = !join.member.is_empty();
@@ -399,9 +396,6 @@ impl Membership {
     }
 
     /// Leaves the group. A static member's partitions stay reserved until its session times out.
-    ///
-    /// # Errors
-    /// The coordinator is unavailable.
     #[boxed]
     pub async fn leave(self) -> Result<(), Error> {
         let Self { groups, join, connection, resumes, .. } = self;

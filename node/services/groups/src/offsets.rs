@@ -128,9 +128,6 @@ impl Groups {
     /// the group's coordinator, it does not wait for the connection's earlier commits before it is
     /// proposed. Offsets beyond [`OFFSETS_MAX`] go into further writes, so an error can leave the
     /// first ones committed.
-    ///
-    /// # Errors
-    /// As [`commit`](Self::commit).
     #[boxed]
     pub async fn commit_in_order(
         self: &Arc<Self>,
@@ -215,9 +212,6 @@ impl Groups {
 
     /// Returns a group's committed offsets for the given partitions, in the same order, or for all
     /// partitions that have one.
-    ///
-    /// # Errors
-    /// The group's coordinator is unavailable.
     #[boxed]
     pub async fn committed(
         &self,
@@ -338,9 +332,6 @@ impl Groups {
 
     /// Returns a page of a group's lag per partition, starting after `after`, and whether more
     /// follow. A partition is listed if its topic passes `visible`, and the group reads it.
-    ///
-    /// # Errors
-    /// The group's coordinator is unavailable.
     #[boxed]
     pub async fn lag(
         &self,

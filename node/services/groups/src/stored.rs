@@ -33,9 +33,6 @@ pub struct StoredPositions {
 
 impl Groups {
     /// Returns a page of a shard's groups that follow `after`. Only the last page is empty.
-    ///
-    /// # Errors
-    /// Fails on a storage error.
     pub fn stored_positions(
         &self,
         shard: &Shard,

@@ -61,9 +61,6 @@ impl Groups {
     /// Like [`committed`](Self::committed), and also returns for each position whether a
     /// transaction has a pending offset there. Without `wanted`, partitions that have only a
     /// pending offset are included.
-    ///
-    /// # Errors
-    /// The group's coordinator is unavailable.
     #[boxed]
     pub async fn committed_stable(
         &self,

@@ -178,9 +178,6 @@ impl Log {
     }
 
     /// Like [`Log::list_offsets`], but a partition that has not responded by `deadline` fails.
-    ///
-    /// # Errors
-    /// There are no queries, or more than [`bounds::PARTITIONS_MAX`].
     pub async fn list_offsets_until(
         &self,
         queries: Vec<Query>,

@@ -37,9 +37,6 @@ impl Log {
     }
 
     /// Handles offset lookups.
-    ///
-    /// # Errors
-    /// This node does not lead the shard.
     pub async fn serve_offsets(
         &self,
         reading: &ReadContext<'_>,
@@ -62,9 +59,6 @@ impl Log {
     }
 
     /// Handles a request for the committed positions of a durable subscription.
-    ///
-    /// # Errors
-    /// This node does not lead the shard.
     pub async fn serve_positions(
         reading: &ReadContext<'_>,
         positions: &Positions,

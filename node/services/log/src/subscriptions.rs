@@ -104,9 +104,6 @@ pub enum SubscriptionOutput {
 }
 
 /// Compiles a topic pattern.
-///
-/// # Errors
-/// The pattern is empty or invalid.
 pub fn compile_pattern(text: &str, syntax: PatternSyntax) -> Result<Pattern, Error> {
     if text.is_empty() {
         let expected = "a topic pattern, such as orders.*";
@@ -161,9 +158,6 @@ pub fn matching_topics<'a>(
 }
 
 /// Validates the pattern and filter of a subscription, without creating it.
-///
-/// # Errors
-/// One of them is invalid.
 pub fn check_new(
     pattern: &str,
     syntax: PatternSyntax,
@@ -174,9 +168,6 @@ pub fn check_new(
 }
 
 /// Validates the filter of a subscription.
-///
-/// # Errors
-/// It is invalid.
 pub fn check_filter(filter: Option<&FilterText>) -> Result<(), Error> {
     filter.map(filters::compile).transpose().map(drop)
 }

@@ -19,9 +19,6 @@ pub(crate) const PROPOSALS_MAX: usize = 16;
 pub(crate) const STEP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Checks that a call has 1 to [`MESSAGES_MAX`] items.
-///
-/// # Errors
-/// The count is out of range.
 pub fn check_count(field: &str, count: usize) -> Result<(), Error> {
     if (1..=MESSAGES_MAX).contains(&count) {
         return Ok(());

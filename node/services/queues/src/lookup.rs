@@ -9,9 +9,6 @@ use kontiki_state::queue::{QueueSettings, Reply};
 use kontiki_storage::id::{PartitionId, TopicId};
 
 /// Returns a queue's location and settings.
-///
-/// # Errors
-/// No queue has that name.
 pub(crate) fn find(
     catalog: &Catalog,
     name: &str,

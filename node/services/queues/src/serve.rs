@@ -83,9 +83,6 @@ impl Queues {
     }
 
     /// Reads the counts of a queue that this node leads; `partition` is its partition state.
-    ///
-    /// # Errors
-    /// A storage error.
     pub fn count(
         &self,
         replica: &Shard,

@@ -181,9 +181,6 @@ impl Queues {
     }
 
     /// Returns a queue's location and settings.
-    ///
-    /// # Errors
-    /// No queue has that name.
     pub fn queue(&self, name: &str) -> Result<(PartitionLocation, Arc<QueueSettings>), Error> {
         self.node.catalog.look_up(|catalog| find(catalog, name))
     }

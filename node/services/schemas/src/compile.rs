@@ -139,9 +139,6 @@ impl Schemas {
 
 /// Parses a schema with the references that `registry` has. Returns its stored form, its identity
 /// and the parsed schema. It can take long, so `registry` must be a copy.
-///
-/// # Errors
-/// The schema, its metadata or a reference is invalid.
 pub fn compile_in(
     registry: &Registry,
     mut definition: stored::Definition,

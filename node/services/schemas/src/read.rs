@@ -19,9 +19,6 @@ pub(crate) type Rows = Vec<(stored::Version, Arc<stored::Schema>)>;
 impl Schemas {
     /// Returns a schema and all versions that have it. `subject` selects the context of an id. If
     /// it has no context itself, only `readable` subjects of that name can select another one.
-    ///
-    /// # Errors
-    /// The schema does not exist, or the catalog is unavailable.
     #[boxed]
     pub async fn get(
         &self,
@@ -51,9 +48,6 @@ impl Schemas {
     }
 
     /// Returns one version of a subject.
-    ///
-    /// # Errors
-    /// The subject or version does not exist, or the catalog is unavailable.
     #[boxed]
     pub async fn version(
         &self,
@@ -70,9 +64,6 @@ impl Schemas {
     }
 
     /// Returns the versions of a subject, oldest first.
-    ///
-    /// # Errors
-    /// The subject does not exist, or the catalog is unavailable.
     #[boxed]
     pub async fn versions(&self, subject: &str, with_deleted: bool) -> Result<Vec<Version>, Error> {
         self.catch_up().await?;
@@ -82,9 +73,6 @@ impl Schemas {
 
     /// Returns the ids of the live schemas that refer to a version, which may be soft-deleted. It
     /// omits those of other contexts, whose ids would be taken for ids of this one.
-    ///
-    /// # Errors
-    /// The subject or version does not exist, or the catalog is unavailable.
     #[boxed]
     pub async fn referenced_by(
         &self,
@@ -100,9 +88,6 @@ impl Schemas {
     }
 
     /// Returns the names of the visible subjects, sorted.
-    ///
-    /// # Errors
-    /// The catalog is unavailable.
     #[boxed]
     pub async fn subjects(
         &self,
@@ -118,9 +103,6 @@ impl Schemas {
     }
 
     /// Summarizes the visible subjects, sorted by name. It copies no schema.
-    ///
-    /// # Errors
-    /// The catalog is unavailable.
     #[boxed]
     pub async fn summaries(&self, visible: &NameFilter) -> Result<Vec<SubjectSummary>, Error> {
         self.catch_up().await?;
@@ -142,9 +124,6 @@ impl Schemas {
     }
 
     /// Returns the versions of the visible subjects, sorted by subject and number.
-    ///
-    /// # Errors
-    /// The catalog is unavailable.
     #[boxed]
     pub async fn list(
         &self,
@@ -167,9 +146,6 @@ impl Schemas {
 
     /// Returns the settings of a subject, which need not exist, or for the empty name those of the
     /// registry.
-    ///
-    /// # Errors
-    /// The name is invalid, or the catalog is unavailable.
     #[boxed]
     pub async fn config(&self, subject: &str) -> Result<Configs, Error> {
         if !subject.is_empty() {
@@ -180,9 +156,6 @@ impl Schemas {
     }
 
     /// Returns the converters of a subject, oldest first.
-    ///
-    /// # Errors
-    /// The subject does not exist, or the catalog is unavailable.
     #[boxed]
     pub async fn converters(&self, subject: &str) -> Result<Vec<Converter>, Error> {
         self.catch_up().await?;

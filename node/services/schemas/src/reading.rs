@@ -105,9 +105,6 @@ impl ValueReader {
 
     /// Reads the registry's current converters and labels. Call it before each group of values.
     /// `with_barrier` also waits for changes that are committed but not yet acknowledged.
-    ///
-    /// # Errors
-    /// The catalog is unavailable.
     pub async fn refresh(&mut self, with_barrier: bool) -> Result<(), Error> {
         let node = &self.schemas.node;
         match with_barrier {

@@ -73,9 +73,6 @@ impl Topics {
     /// Like [`create_topic`](Self::create_topic). `kafka_configs` is present if a Kafka client
     /// creates the topic, which then has Kafka's default retention, and whose compaction spares
     /// recent records.
-    ///
-    /// # Errors
-    /// As [`create_topic`](Self::create_topic).
     #[boxed]
     pub async fn create_topic_with_configs(
         &self,
@@ -94,9 +91,6 @@ impl Topics {
     }
 
     /// Like [`create_topic`](Self::create_topic), and lets `locator` choose the shards.
-    ///
-    /// # Errors
-    /// As [`create_topic`](Self::create_topic).
     #[boxed]
     pub async fn create_located(
         &self,
@@ -210,9 +204,6 @@ impl Topics {
     }
 
     /// Increases the number of partitions to `total`, or only validates that. Returns `total`.
-    ///
-    /// # Errors
-    /// The topic does not exist, `total` is invalid, or the catalog is unavailable.
     #[boxed]
     pub async fn add_partitions(
         &self,

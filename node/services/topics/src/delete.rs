@@ -15,9 +15,6 @@ use crate::{Topics, drain, require_topic};
 
 impl Topics {
     /// Deletes a topic. On return, its name can be reused.
-    ///
-    /// # Errors
-    /// The topic does not exist or is a queue, or the catalog is unavailable.
     #[boxed]
     pub async fn delete_topic(&self, topic: &str) -> Result<(), Error> {
         let node = &self.node;
@@ -30,9 +27,6 @@ impl Topics {
     }
 
     /// Deletes the topic or queue with this id. `topic` is its name, for error messages.
-    ///
-    /// # Errors
-    /// No topic has this id, or the catalog is unavailable.
     #[boxed]
     pub async fn delete_by_id(
         &self,

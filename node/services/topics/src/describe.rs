@@ -16,9 +16,6 @@ use crate::{
 
 impl Topics {
     /// Returns the settings, partitions and sizes of a topic or queue.
-    ///
-    /// # Errors
-    /// No topic or queue has this name.
     #[boxed]
     pub async fn describe_topic(&self, topic: &str) -> Result<TopicDescription, Error> {
         self.describe_topic_until(topic, self.node.default_deadline()).await
@@ -26,9 +23,6 @@ impl Topics {
 
     /// Like [`describe_topic`](Self::describe_topic). Sizes that have not arrived by `deadline` are
     /// unknown.
-    ///
-    /// # Errors
-    /// No topic or queue has this name.
     #[boxed]
     pub async fn describe_topic_until(
         &self,

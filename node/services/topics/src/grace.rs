@@ -64,9 +64,6 @@ pub struct GracePage {
 
 impl Topics {
     /// Returns the first periods whose names follow `after`.
-    ///
-    /// # Errors
-    /// A shard is unavailable.
     #[boxed]
     pub async fn describe_grace(
         &self,

@@ -152,9 +152,6 @@ impl Topics {
     }
 
     /// Serves a request for the offsets and sizes of partitions that this node leads.
-    ///
-    /// # Errors
-    /// This node is not the leader, or cannot serve the read.
     pub async fn sizes(reading: &ReadContext<'_>, partitions: &[u64]) -> Result<ReadOutput, Error> {
         sizes::serve(reading, partitions).await
     }

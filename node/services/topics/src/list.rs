@@ -33,9 +33,6 @@ impl TopicVisibility {
 impl Topics {
     /// Returns up to `limit` (0: the default) visible topics and queues whose names start with
     /// `prefix` and sort after `after`, and whether more follow.
-    ///
-    /// # Errors
-    /// `limit` is out of range, or this node's catalog is not up to date.
     pub fn list_topics(
         &self,
         prefix: &str,
@@ -48,9 +45,6 @@ impl Topics {
 
     /// Like [`Topics::list_topics`], but maps each topic with `select` and skips those for which it
     /// returns `None`.
-    ///
-    /// # Errors
-    /// `limit` is out of range, or this node's catalog is not up to date.
     pub fn list<T>(
         &self,
         prefix: &str,

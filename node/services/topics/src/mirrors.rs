@@ -85,9 +85,6 @@ impl Topics {
     }
 
     /// Returns the first mirrors whose names follow `after`, whether more follow, and the time.
-    ///
-    /// # Errors
-    /// The catalog is unavailable.
     #[boxed]
     pub async fn list_mirrors(
         &self,
@@ -153,9 +150,6 @@ impl Topics {
     }
 
     /// Checks that a topic is a mirror that is not promoted, and has `source` if that is given.
-    ///
-    /// # Errors
-    /// It is not.
     pub fn require_mirror(&self, topic: TopicId, source: Option<&str>) -> Result<(), Error> {
         let is_mirror = self.node.catalog.read(|catalog| {
             let mirror = catalog.topic(topic).and_then(|it| it.overrides.mirror.as_ref());

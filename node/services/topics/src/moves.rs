@@ -26,9 +26,6 @@ use crate::Topics;
 
 impl Topics {
     /// Serves a request for the progress of a copy to a shard that this node leads.
-    ///
-    /// # Errors
-    /// This node is not the leader.
     pub async fn copied_bytes(
         reading: &ReadContext<'_>,
         partition: PartitionId,

@@ -8,9 +8,6 @@ use crate::Topics;
 impl Topics {
     /// Keeps all nodes from creating `topic` automatically for a time. Call it before reporting the
     /// refusal, because the client may produce right afterwards.
-    ///
-    /// # Errors
-    /// The catalog is unavailable.
     #[boxed]
     pub async fn delay_auto_creation(&self, topic: &str) -> Result<(), Error> {
         let node = &self.node;

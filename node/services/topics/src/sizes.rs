@@ -15,9 +15,6 @@ use crate::{PartitionSize, Topics};
 impl Topics {
     /// Reads the offset range and size of partitions of one shard. Returns one result per
     /// partition, which it follows if it moves.
-    ///
-    /// # Errors
-    /// The shard's leader is unavailable.
     #[boxed]
     pub async fn read_sizes(
         &self,

@@ -15,9 +15,6 @@ use crate::wire::ShardQuery;
 
 impl Tracking {
     /// Handles an encoded query from this node or another one. The sender has checked permissions.
-    ///
-    /// # Errors
-    /// This node does not lead the shard, or cannot read its rows.
     pub async fn serve(reading: &ReadContext<'_>, request: &[u8]) -> Result<ReadOutput, Error> {
         let query: ShardQuery = wire::decode(request)?;
         let snapshot = Box::pin(Snapshot::take(reading)).await?;

@@ -137,9 +137,6 @@ impl Transactions {
     }
 
     /// Describes an idempotency key; `None` if no unit of work holds it.
-    ///
-    /// # Errors
-    /// The name is invalid, or the key's shard is unavailable.
     #[boxed]
     pub async fn describe_key(&self, name: &str) -> Result<Option<KeyInfo>, Error> {
         let row = self.read_key(self.shard_of("idempotency key", name)?, name).await?;
@@ -195,9 +192,6 @@ impl Transactions {
     }
 
     /// Describes a Kafka transactional id; `None` if it does not exist.
-    ///
-    /// # Errors
-    /// The name is invalid, or its coordinator is unavailable.
     #[boxed]
     pub async fn describe_transactional_id(
         &self,

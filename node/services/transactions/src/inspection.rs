@@ -75,9 +75,6 @@ pub enum HoldingKind {
 
 impl Transactions {
     /// Returns the oldest unfinished transactions whose names pass `visible`.
-    ///
-    /// # Errors
-    /// The catalog is not available yet.
     #[boxed]
     pub async fn oldest(&self, visible: &NameFilter) -> Result<Oldest, Error> {
         let shards: Vec<u32> = self.serving_shards()?.iter().map(|shard| shard.0).collect();

@@ -140,9 +140,6 @@ impl Query {
 
 impl Transactions {
     /// Serves an encoded read from this node or another one.
-    ///
-    /// # Errors
-    /// This node does not lead the shard, or its rows cannot be read.
     pub async fn serve(reading: &ReadContext<'_>, request: &[u8]) -> Result<ReadOutput, Error> {
         let query: Query = decode(request)?;
         let read_rows = |view: &dyn View, space: Space| query.read(view, space);

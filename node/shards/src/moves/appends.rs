@@ -144,9 +144,6 @@ impl Node {
 
 impl PendingAppend {
     /// Returns the result of the append.
-    ///
-    /// # Errors
-    /// The shard is unavailable, or the deadline has passed.
     pub async fn outcome(self) -> Result<Outcome, Error> {
         let held = match self.0 {
             State::Held(held) => held,

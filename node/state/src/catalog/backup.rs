@@ -28,9 +28,6 @@ pub fn is_access_row(stripped: &[u8]) -> bool {
 /// Prepares a catalog row of `cluster` for a backup. A user gets its origin, and loses its password
 /// and access keys unless `keeps_secrets` is set. From [`FeatureLevel::LOST_PASSWORDS`], the
 /// placeholder shows that it had a password.
-///
-/// # Errors
-/// The user row is corrupt.
 pub fn export_row(
     cluster: &Cluster,
     stripped: &[u8],

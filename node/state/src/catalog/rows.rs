@@ -32,9 +32,6 @@ const SCAN_LIMIT: ScanLimit = ScanLimit { rows: 1_024, bytes: 4 << 20 };
 
 impl Catalog {
     /// Loads the catalog from storage.
-    ///
-    /// # Errors
-    /// A storage error, or corruption if a row cannot be decoded.
     pub fn load(view: &dyn View, space: Space) -> Result<Self, Error> {
         let mut catalog = Self::empty(space);
         let get_row = |row_key: Bytes| view.get(Family::State, &row_key);

@@ -20,9 +20,6 @@ const ROWS_MAX: usize = 4_096;
 
 /// Returns the approximate number of a partition's restored records, messages or events that are
 /// beyond their limits when its grace period ends.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn expiring(
     view: &dyn View,
     space: Space,

@@ -22,9 +22,6 @@ const POINT_DELETES_MAX: usize = 1_024;
 const SCAN_ROWS: usize = 1_024;
 
 /// Applies one committed command.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn apply(
     space: Space,
     level: FeatureLevel,

@@ -176,9 +176,6 @@ fn check_expected(
 /// overwrites the committed offset, even one that was committed after the staging. Partitions in
 /// which the transaction has no pending offset are skipped: it is already finished there, or the
 /// group or its offset was deleted.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn finish_offsets(
     space: Space,
     level: FeatureLevel,
@@ -231,9 +228,6 @@ pub fn finish_offsets(
 }
 
 /// Returns the group with the most pending offsets in one partition, and their number.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn most_pending(view: &dyn View, space: Space) -> Result<Option<(String, usize)>, Error> {
     const PAGE: ScanLimit = ScanLimit { rows: 1_024, bytes: 1 << 20 };
     let (mut range, mut most) = (keys::pending_of_all_groups(space), None);
@@ -252,9 +246,6 @@ pub fn most_pending(view: &dyn View, space: Space) -> Result<Option<(String, usi
 
 /// Returns a backed-up row of pending offsets without their leader epochs, which restart in the
 /// restored cluster.
-///
-/// # Errors
-/// The row is corrupt.
 pub fn restore_pending(space: Space, row: &[u8]) -> Result<Bytes, Error> {
     let mut row = PendingRow::decode(space, row)?;
     for pending in row.offsets.values_mut() {

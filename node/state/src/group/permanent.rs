@@ -36,9 +36,6 @@ impl PermanentChange {
 }
 
 /// Returns the number of permanent groups in a shard.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn permanent_count(view: &dyn View, space: Space) -> Result<u32, Error> {
     count(view, &WriteBatch::new(), space)
 }

@@ -11,9 +11,6 @@ use super::{CommittedOffset, GroupSummary, TopicPartition};
 const SCAN_LIMIT: ScanLimit = ScanLimit { rows: 1_024, bytes: 4 << 20 };
 
 /// Returns a group's summary and encoded membership, or `None` if it does not exist.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn group(
     view: &dyn View,
     space: Space,
@@ -26,18 +23,12 @@ pub fn group(
 }
 
 /// Returns a group's [version](GroupSummary::version); 0 if it does not exist.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn version(view: &dyn View, space: Space, name: &str) -> Result<u64, Error> {
     let row = view.get(Family::State, &keys::group(space, name))?;
     row.map_or(Ok(0), |row| Ok(GroupSummary::decode(space.shard, &row)?.version))
 }
 
 /// Returns at most `limit` groups with names after `after`, in key order.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn groups(
     view: &dyn View,
     space: Space,
@@ -48,9 +39,6 @@ pub fn groups(
 }
 
 /// Like [`groups`], but returns fewer if their names are long; see [`is_full_listing`].
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn listing(
     view: &dyn View,
     space: Space,
@@ -90,9 +78,6 @@ fn scan_groups(
 }
 
 /// Returns a group's committed offset for each of `partitions`; `None` if there is no commit.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn committed(
     view: &dyn View,
     space: Space,
@@ -109,9 +94,6 @@ pub fn committed(
 }
 
 /// Returns all committed offsets of a group.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn all_committed(
     view: &dyn View,
     space: Space,
@@ -123,9 +105,6 @@ pub fn all_committed(
 
 /// Returns the partitions in which a transaction has a pending offset of a group: those among
 /// `wanted`, or all if it is `None`.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn pending(
     view: &dyn View,
     space: Space,

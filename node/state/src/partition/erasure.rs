@@ -55,9 +55,6 @@ impl Deletions {
 }
 
 /// Returns at most `limit` partly settled batches of a queue, with base offsets in `from..to`.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn partly_settled(
     view: &dyn View,
     space: Space,

@@ -60,9 +60,6 @@ pub struct Partitions {
 
 impl Partitions {
     /// Loads the state from its rows.
-    ///
-    /// # Errors
-    /// Fails on a storage error or a corrupt row.
     pub fn load(view: &dyn View, space: Space) -> Result<Self, Error> {
         let mut rows = BTreeMap::new();
         let mut range = key::partitions(space);

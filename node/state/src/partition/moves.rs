@@ -241,9 +241,6 @@ impl PartitionState {
 
 /// Hashes the first and last rows of each kind. Its cost must not depend on the partition's size,
 /// because clients wait for it.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn digest(
     view: &dyn View,
     space: Space,

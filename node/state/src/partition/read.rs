@@ -63,9 +63,6 @@ impl Batch {
 
 /// Returns the feature level that a data shard has reached, which determines how it applies
 /// commands.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn level(view: &dyn View, space: Space) -> Result<FeatureLevel, Error> {
     let row = view.get(Family::State, &key::level(space))?;
     let Some(row) = row else { return Ok(FeatureLevel::OLDEST) };
@@ -83,9 +80,6 @@ pub(super) fn encode_level(level: FeatureLevel) -> Bytes {
 
 /// Returns the lowest partition id that the shard may still create. Lower ids can never be created
 /// again, so their deletion need not be remembered.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn floor(view: &dyn View, space: Space) -> Result<PartitionId, Error> {
     let row = view.get(Family::State, &key::floor::row(space))?;
     let Some(row) = row else { return Ok(PartitionId(0)) };
@@ -101,9 +95,6 @@ pub(super) fn encode_floor(floor: PartitionId) -> Bytes {
 /// Lists the rows that queues use to deduplicate messages moved in from other queues: at most
 /// `limit`, after `after`. `renumbered` selects the rows for messages that the source queue had set
 /// aside and given new sequence numbers.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn origins(
     view: &dyn View,
     space: Space,
@@ -126,9 +117,6 @@ pub fn origins(
 }
 
 /// Returns the state of a partition, even if it is deleted or being deleted.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn partition(
     view: &dyn View,
     space: Space,
@@ -139,9 +127,6 @@ pub fn partition(
 }
 
 /// Returns at most `limit` partitions with ids after `after`, including deleted ones.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn partitions(
     view: &dyn View,
     space: Space,
@@ -162,9 +147,6 @@ pub fn partitions(
 }
 
 /// Returns at most `limit` of a partition's producers, in id order.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn producers(
     view: &dyn View,
     space: Space,
@@ -182,9 +164,6 @@ pub fn producers(
 }
 
 /// Returns a durable subscription's committed position in a partition, if any.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn position(
     view: &dyn View,
     space: Space,
@@ -197,9 +176,6 @@ pub fn position(
 
 /// Lists the keys of the durable subscription positions stored in a shard: at most `limit`, after
 /// `after`.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn positions(
     view: &dyn View,
     space: Space,
@@ -212,9 +188,6 @@ pub fn positions(
 
 /// Lists the durable subscription positions stored in a shard, with their keys: at most `limit`,
 /// after `after`.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn committed_positions(
     view: &dyn View,
     space: Space,
@@ -237,9 +210,6 @@ pub fn committed_positions(
 
 /// Whether retention would remove any records from the partition at `now_ms`. It follows the newest
 /// rules, which keep the most, so that a leader delays the removal at older feature levels too.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn retention_due(
     view: &dyn View,
     space: Space,
@@ -259,9 +229,6 @@ pub fn retention_due(
 
 /// Returns the offset at which the log would start if retention ran at `now_ms`. Examines at most
 /// `limit` batches.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn retained_from(
     view: &dyn View,
     space: Space,

@@ -19,9 +19,6 @@ type AddRow = fn(&mut Queue, Space, Offset, &[u8]) -> Result<(), Error>;
 
 impl Queues {
     /// Loads all queues of a shard from their rows, except the moving ones.
-    ///
-    /// # Errors
-    /// Fails on a storage error.
     pub fn load(view: &dyn View, space: Space) -> Result<Self, Error> {
         let mut loaded = Self { space, queues: BTreeMap::new(), pending: PendingRows::default() };
         loaded.load_queues(view, None)?;

@@ -20,9 +20,6 @@ use crate::partition::decode_batch;
 use crate::partition::read::Batch;
 
 /// Returns the state of a queue.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn queue(
     view: &dyn View,
     space: Space,
@@ -33,9 +30,6 @@ pub fn queue(
 }
 
 /// Returns at most `limit` queues with ids after `after`.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn queues(
     view: &dyn View,
     space: Space,
@@ -57,9 +51,6 @@ pub fn queues(
 }
 
 /// Returns the batch that contains `offset`, or `None` if the batch was settled and removed.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn batch_of(
     view: &dyn View,
     space: Space,
@@ -78,9 +69,6 @@ pub fn batch_of(
 }
 
 /// Returns at most `rows` of a queue's record batches, starting at offset `from`.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn batches(
     view: &dyn View,
     space: Space,
@@ -95,9 +83,6 @@ pub fn batches(
 
 /// Returns the oldest `limit` messages that are in transit from this queue to others, with their
 /// sequence numbers.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn outbox(
     view: &dyn View,
     space: Space,
@@ -118,9 +103,6 @@ pub fn outbox(
 
 /// Returns messages of `queue` that are waiting for the queue `target` to accept them, each with
 /// its sequence number. Starts at number `from` and returns at most `limit`.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn parked(
     view: &dyn View,
     space: Space,
@@ -141,9 +123,6 @@ pub fn parked(
 
 /// Lists the target queues for which `queue` holds messages that they have not accepted yet.
 /// Returns at most `limit`, with ids greater than `after`.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn parked_targets(
     view: &dyn View,
     space: Space,
@@ -168,9 +147,6 @@ pub fn parked_targets(
 }
 
 /// Returns a message's failure history, if one was recorded.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn history(
     view: &dyn View,
     space: Space,
@@ -184,9 +160,6 @@ pub fn history(
 /// Returns the number that identifies a message's current lease, if it is leased. A pinned lease
 /// never expires, so it is left out once its deadline is at or before `now_ms`: its consumer may be
 /// gone.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn lease(
     view: &dyn View,
     space: Space,
@@ -220,9 +193,6 @@ pub enum MessageState {
 }
 
 /// Returns why and since when a message is [kept](super::Kept), or `None` if it is not.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn kept(
     view: &dyn View,
     space: Space,
@@ -234,9 +204,6 @@ pub fn kept(
 }
 
 /// Returns a message's state and metadata, or `None` if it is settled.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn message_state(
     view: &dyn View,
     space: Space,
@@ -280,9 +247,6 @@ pub fn message_state(
 
 /// Returns a batch's settled messages as ascending ranges of offset deltas, each without its end.
 /// The result can be wrong if `view` changes during the call.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn settled(
     view: &dyn View,
     space: Space,
@@ -304,9 +268,6 @@ pub fn settled(
 }
 
 /// Returns one of a queue's redrives (moves of its messages to other queues).
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn redrive(
     view: &dyn View,
     space: Space,
@@ -319,9 +280,6 @@ pub fn redrive(
 
 /// Returns a queue's running and recent redrives (moves of its messages to other queues), oldest
 /// first.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn redrives(
     view: &dyn View,
     space: Space,
@@ -339,9 +297,6 @@ pub fn redrives(
 }
 
 /// Returns a queue's consumer.
-///
-/// # Errors
-/// A storage error.
 pub fn consumer(
     view: &dyn View,
     space: Space,
@@ -365,9 +320,6 @@ pub struct Attempted {
 
 /// Returns the messages that are leased or await redelivery, from the first `rows` pages that
 /// overlap `offsets`.
-///
-/// # Errors
-/// A storage error.
 pub fn in_flight(
     view: &dyn View,
     space: Space,
@@ -390,9 +342,6 @@ pub fn in_flight(
 
 /// Returns the messages that wait for a retry outside of [`in_flight`], from the first `rows`
 /// message rows in `offsets`.
-///
-/// # Errors
-/// A storage error.
 pub fn retrying(
     view: &dyn View,
     space: Space,

@@ -47,9 +47,6 @@ pub enum ShardMachine {
 impl ShardMachine {
     /// Loads a shard's state from its rows; the shard ID determines the kind of machine. Call this
     /// at startup and whenever a snapshot has replaced the rows.
-    ///
-    /// # Errors
-    /// Returns storage errors.
     pub fn load(view: &dyn View, space: Space) -> Result<Self, Error> {
         Ok(if space.shard == ShardId::CATALOG {
             Self::Catalog(Catalog::load(view, space)?)

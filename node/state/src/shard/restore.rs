@@ -40,17 +40,11 @@ impl ShardRestore {
 }
 
 /// Returns whether a restore of the shard is in progress.
-///
-/// # Errors
-/// Returns storage errors.
 pub fn is_restoring(view: &dyn View, space: Space) -> Result<bool, Error> {
     Ok(ShardRestore::load(view, space)?.is_some())
 }
 
 /// Returns the progress of the shard's restore, also once it has finished.
-///
-/// # Errors
-/// Returns storage errors.
 pub fn progress(view: &dyn View, space: Space) -> Result<Option<Progress>, Error> {
     let row = view.get(Family::State, &key::restore(space))?;
     row.map(|row| Progress::decode(space.shard, &row)).transpose()

@@ -18,9 +18,6 @@ use crate::transaction::{
 const SCAN_BUCKETS: usize = 32;
 
 /// Returns a transaction that this shard coordinates; `None` if it does not exist or has expired.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn transaction(
     view: &dyn View,
     space: Space,
@@ -31,9 +28,6 @@ pub fn transaction(
 
 /// Returns the first `limit` open, prepared or decided transactions after `after`, in id order.
 /// `view` must be a snapshot, or transactions that complete meanwhile may be included.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn unfinished(
     view: &dyn View,
     space: Space,
@@ -62,9 +56,6 @@ pub fn unfinished(
 
 /// Returns the targets of a transaction's unfinished writes on this shard, each with its number of
 /// items. A target can occur more than once.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn targets(
     view: &dyn View,
     space: Space,
@@ -75,9 +66,6 @@ pub fn targets(
 }
 
 /// Returns the slots of the batches that a transaction has staged on this shard.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn slots(view: &dyn View, space: Space, id: TransactionId) -> Result<Vec<u64>, Error> {
     let part: Option<Part> = get(view, space, &keys::part(space, id.0))?;
     let slots = part.into_iter().flat_map(|part| part.writes).filter_map(|write| match write {
@@ -92,9 +80,6 @@ pub fn slots(view: &dyn View, space: Space, id: TransactionId) -> Result<Vec<u64
 
 /// Returns the units of work that other shards coordinate, and that have staged outputs for any of
 /// these partitions or queues.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn staged(
     view: &dyn View,
     space: Space,
@@ -110,9 +95,6 @@ pub fn staged(
 
 /// Returns the committed, incomplete units of work that this shard coordinates and that have
 /// outputs on the other shard `shard`, in the order of their decisions.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn committed(view: &dyn View, space: Space, shard: ShardId) -> Result<Vec<UnitRef>, Error> {
     Ok(get(view, space, &keys::committed(space, shard))?.unwrap_or_default())
 }
@@ -133,26 +115,17 @@ impl From<Part> for PartStatus {
 }
 
 /// Returns the progress of a transaction's part on this shard; `None` if there is no part or stub.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn part(view: &dyn View, space: Space, id: TransactionId) -> Result<Option<PartStatus>, Error> {
     Ok(get::<Part>(view, space, &keys::part(space, id.0))?.map(PartStatus::from))
 }
 
 /// Returns the transactions that have unfinished writes on this shard, in id order. Reads all parts
 /// and stubs.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn unfinished_parts(view: &dyn View, space: Space) -> Result<Vec<TransactionId>, Error> {
     find_parts(view, space, &|part| !part.is_empty())
 }
 
 /// Returns the transactions whose unfinished parts change a partition or queue.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn parts_naming(
     view: &dyn View,
     space: Space,
@@ -182,25 +155,16 @@ fn find_parts(
 }
 
 /// Returns the row of an idempotency key. The key [may have expired](KeyRow::is_expired).
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn key(view: &dyn View, space: Space, name: &str) -> Result<Option<KeyRow>, Error> {
     get(view, space, &keys::idempotency(space, name))
 }
 
 /// Returns the row of a transactional id.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn producer(view: &dyn View, space: Space, name: &str) -> Result<Option<ProducerRow>, Error> {
     get(view, space, &keys::producer(space, name))
 }
 
 /// Returns at most `limit` transactional ids with names after `after`, in name order.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn producers(
     view: &dyn View,
     space: Space,
@@ -217,17 +181,11 @@ pub fn producers(
 }
 
 /// Returns the shard's counters.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn totals(view: &dyn View, space: Space) -> Result<Totals, Error> {
     Ok(get(view, space, &keys::totals(space))?.unwrap_or_default())
 }
 
 /// Whether [`Step::Expire`](crate::transaction::Step::Expire) has work at `now_ms`.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn is_expiry_due(view: &dyn View, space: Space, now_ms: i64) -> Result<bool, Error> {
     Ok(totals(view, space)?.next_expiry_ms.is_some_and(|due_ms| due_ms <= now_ms))
 }

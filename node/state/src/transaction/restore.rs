@@ -12,9 +12,6 @@ use crate::transaction::{KeyRow, ProducerRow, Totals, Transaction, TransactionId
 /// Prepares a shard for the rows of a backup. Clients can create transactional ids and idempotency
 /// keys before any topic exists; those rows are deleted, because the backup's counters and indexes
 /// do not cover them.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn begin(view: &dyn View, batch: &mut WriteBatch, space: Space) -> Result<(), Error> {
     if overlay::get(view, batch, &keys::totals(space))?.is_some() {
         batch.delete_range(Family::State, keys::all(space));
@@ -23,9 +20,6 @@ pub fn begin(view: &dyn View, batch: &mut WriteBatch, space: Space) -> Result<()
 }
 
 /// Checks that a transaction row can be decoded. Other rows are not checked.
-///
-/// # Errors
-/// The row or its key is corrupt.
 pub fn check_row(space: Space, row_key: &[u8], value: &[u8]) -> Result<(), Error> {
     let Some(kind) = keys::row_of(row_key) else { return Ok(()) };
     let is_key_valid = match kind {
@@ -57,9 +51,6 @@ pub fn check_row(space: Space, row_key: &[u8], value: &[u8]) -> Result<(), Error
 /// Fences all Kafka producers once the rows are restored. A producer could otherwise commit a
 /// transaction whose later batches are not in the backup, or be given an epoch that the old cluster
 /// has issued too. Open transactions time out; prepared and decided ones keep their state.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn finish(view: &dyn View, batch: &mut WriteBatch, space: Space) -> Result<(), Error> {
     let row_key = keys::totals(space);
     if let Some(row) = overlay::get(view, batch, &row_key)? {

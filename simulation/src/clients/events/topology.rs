@@ -16,9 +16,6 @@ pub(crate) const PROJECTOR: &str = "events-projector";
 pub(crate) const TAGS: [&str; 2] = ["x", "y"];
 
 /// Creates everything that the workload uses. It can be repeated.
-///
-/// # Errors
-/// Returns the error of the first call that fails.
 pub async fn set_up(client: &Client) -> Result<(), Error> {
     let (store, admin) = (client.events(STORE), client.admin());
     Box::pin(store.create()).await?;

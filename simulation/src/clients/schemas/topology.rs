@@ -12,9 +12,6 @@ pub(crate) const DEAD_LETTERS: &str = "schemas-dead";
 const TRACK: (&str, &str) = ("track_ms", "2592000000");
 
 /// Creates everything that the workload uses. It can be repeated.
-///
-/// # Errors
-/// Returns the error of the first call that fails.
 pub async fn set_up(client: &Client) -> Result<(), Error> {
     let admin = client.admin();
     for (subject, mode) in [(QUEUE_SUBJECT, "READWRITE"), (IMPORT_SUBJECT, "IMPORT")] {

@@ -58,9 +58,6 @@ impl Session {
 
     /// Describes an idempotency key; `None` if no unit of work holds it. The stored result is
     /// application data, so it is empty unless the client may read or write the key.
-    ///
-    /// # Errors
-    /// The name is invalid, or the key's shard is unavailable.
     #[boxed]
     pub async fn describe_key(&self, name: &str) -> Result<Option<KeyInfo>, Error> {
         let call = self.caller.start(Verb::DescribeTransaction, name)?;
@@ -74,9 +71,6 @@ impl Session {
     }
 
     /// Returns a page of unfinished transactions in id order, and whether more follow.
-    ///
-    /// # Errors
-    /// The limit is out of range, or a shard is unavailable.
     #[boxed]
     pub async fn list_transactions(
         &self,
@@ -93,9 +87,6 @@ impl Session {
     }
 
     /// Returns the oldest unfinished transactions of the shards that respond quickly.
-    ///
-    /// # Errors
-    /// The node is not ready.
     #[boxed]
     pub async fn oldest_transactions(&self) -> Result<Oldest, Error> {
         let call = self.caller.start(Verb::ListTransactions, "")?;
@@ -106,9 +97,6 @@ impl Session {
     }
 
     /// Describes a transaction, and its holdings in the objects that the client may describe.
-    ///
-    /// # Errors
-    /// As [`describe_transaction`](Self::describe_transaction).
     #[boxed]
     pub async fn inspect_transaction(&self, id: TransactionId) -> Result<Inspection, Error> {
         let transaction = self.describe_transaction(id).await?;
@@ -127,9 +115,6 @@ impl Session {
     }
 
     /// Describes a Kafka transactional id; `None` if it does not exist.
-    ///
-    /// # Errors
-    /// The name is invalid, or its coordinator is unavailable.
     #[boxed]
     pub async fn describe_transactional_id(
         &self,

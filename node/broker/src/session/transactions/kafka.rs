@@ -12,27 +12,18 @@ use crate::session::Session;
 
 impl Session {
     /// Returns the node that coordinates a transactional id, if known.
-    ///
-    /// # Errors
-    /// The name is invalid or denied.
     pub fn transaction_coordinator(&self, name: &str) -> Result<Option<NodeId>, Error> {
         let call = self.caller.start(Verb::DescribeTransaction, name)?;
         call.finish(self.services.transactions.transaction_coordinator(name))
     }
 
     /// Checks that the client may produce with a transactional id. Not counted as a request.
-    ///
-    /// # Errors
-    /// The client lacks permission to write to the transactional id.
     pub fn authorize_transactional_id(&self, name: &str) -> Result<(), Error> {
         self.caller.authorize_for(Verb::Produce, Right::Write, Kind::Transaction, name)
     }
 
     /// Returns the current producer of a transactional id, for a client that may produce with it.
     /// Not counted as a request.
-    ///
-    /// # Errors
-    /// The name is invalid or denied, or its coordinator is unavailable.
     pub async fn transactional_producer(
         &self,
         name: &str,

@@ -262,9 +262,6 @@ impl VirtualHost {
     }
 
     /// Returns a queue's number of ready messages and of consumers.
-    ///
-    /// # Errors
-    /// The queue does not exist, or its leader does not respond in time.
     #[boxed]
     pub async fn counts(&self, queue: &Queue) -> Result<(u32, u32), Error> {
         let (messages, consumers) = if queue.kind == QueueType::Stream {

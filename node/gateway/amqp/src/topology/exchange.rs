@@ -256,9 +256,6 @@ impl VirtualHost {
     }
 
     /// Looks up an exchange by name.
-    ///
-    /// # Errors
-    /// The exchange does not exist, or the client has no permission for it.
     pub fn exchange(&self, name: &str) -> Result<DeclareExchange, AmqpError> {
         if name.is_empty() {
             let kind = "direct".to_owned();
@@ -268,9 +265,6 @@ impl VirtualHost {
     }
 
     /// Lists the names of the exchanges visible to the client, in order.
-    ///
-    /// # Errors
-    /// The node is not ready.
     pub fn exchange_names(&self) -> Result<Vec<String>, AmqpError> {
         let named = self.native_exchanges()?.into_iter().map(|it| host::local(&it.name).to_owned());
         Ok([String::new()].into_iter().chain(named).collect())

@@ -58,9 +58,6 @@ impl Hosts {
     }
 
     /// Opens a virtual host that shares the node's compiled policies.
-    ///
-    /// # Errors
-    /// As [`VirtualHost::open`].
     pub fn open(
         &self,
         broker: &Broker,

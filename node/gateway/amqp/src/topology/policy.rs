@@ -50,9 +50,6 @@ fn all() -> String {
 
 impl Policy {
     /// Validates the policy as an ordinary or operator policy, depending on `component`.
-    ///
-    /// # Errors
-    /// The pattern, a key or a value is invalid.
     pub fn check(&self, component: Component) -> Result<(), AmqpError> {
         let invalid = |key: &str, reason: &str| {
             AmqpError::precondition(format_args!("invalid policy: {key}: {reason}"))

@@ -196,9 +196,6 @@ impl VirtualHost {
     }
 
     /// Looks up a queue, even if it is exclusive to another connection.
-    ///
-    /// # Errors
-    /// The queue does not exist, or the client has no permission for it.
     pub fn inspect_queue(&self, name: &str) -> Result<Queue, AmqpError> {
         let found = self.find(name).map_err(|error| self.queue_error(name, error))?;
         found.ok_or_else(|| self.not_found(ResourceKind::Queue, name))
@@ -245,9 +242,6 @@ impl VirtualHost {
     }
 
     /// Looks up a queue or stream that may not exist.
-    ///
-    /// # Errors
-    /// The client has no permission for it, or the node is not ready.
     pub fn find(&self, name: &str) -> Result<Option<Queue>, Error> {
         if let Some(stream) = self.stream(name) {
             return Ok(Some(stream));

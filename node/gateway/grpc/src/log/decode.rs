@@ -56,9 +56,6 @@ impl Decoder {
     }
 
     /// Decodes the records from offset `from` on, within the size limits of `allowed`.
-    ///
-    /// # Errors
-    /// A batch is corrupt.
     pub(super) fn records(
         &mut self,
         fetched: FetchedRecords,

@@ -54,9 +54,6 @@ pub(super) fn split_by_key(
 }
 
 /// Validates a produce request and converts it for the broker.
-///
-/// # Errors
-/// Names the first invalid field.
 pub(super) fn parse_request(
     request: v1::ProduceRequest,
     deadline: Deadline,

@@ -82,9 +82,6 @@ fn version(row: &ApiEntry) -> ApiVersion {
 
 /// Builds the response to an unsupported `ApiVersions` version. It uses version 0, which every
 /// client can decode, and lists only the range of this API (KIP-511).
-///
-/// # Errors
-/// The response cannot be encoded.
 pub(crate) fn unsupported(correlation_id: i32) -> Result<EncodedResponse, String> {
     let response = ApiVersionsResponse::default()
         .with_error_code(ResponseError::UnsupportedVersion.code())

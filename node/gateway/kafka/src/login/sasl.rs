@@ -61,9 +61,6 @@ impl SaslExchange {
     }
 
     /// Processes a client message.
-    ///
-    /// # Errors
-    /// Authentication has failed.
     pub(super) async fn step(self, message: &Bytes) -> Result<Step, Error> {
         let Self { authenticator, from, mechanism, scram } = self;
         let credentials = match (mechanism, scram) {

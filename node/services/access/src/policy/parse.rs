@@ -22,9 +22,6 @@ const UNUSED_ACTIONS: [&str; 3] =
 
 impl Policy {
     /// Compiles the policy of the queue or topic `name`.
-    ///
-    /// # Errors
-    /// A message for the client.
     pub fn parse(
         service: Service,
         text: &str,

@@ -22,9 +22,6 @@ const CLUSTER_ID_BYTES_MAX: usize = 128;
 
 impl Backups {
     /// Returns the progress of a cluster that is, or was, a standby.
-    ///
-    /// # Errors
-    /// The catalog is unavailable.
     #[boxed]
     pub async fn describe_standby(&self) -> Result<Option<Progress>, Error> {
         self.node.catalog_barrier(self.node.default_deadline()).await?;

@@ -22,9 +22,6 @@ use crate::request::{Source, StreamStatus};
 
 impl Events {
     /// Serves an encoded read from this node or another one.
-    ///
-    /// # Errors
-    /// This node does not lead the store's shard, or a limit on reads is reached.
     pub async fn serve_read(
         &self,
         reading: &ReadContext<'_>,

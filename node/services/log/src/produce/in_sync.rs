@@ -94,9 +94,6 @@ impl Log {
 
     /// Handles a request to wait until `replicas` replicas have all committed entries. They include
     /// the caller's batch even if it was a duplicate, or if an earlier leader has committed it.
-    ///
-    /// # Errors
-    /// This node does not lead the shard.
     pub async fn serve_replicated(
         reading: &ReadContext<'_>,
         replicas: u32,

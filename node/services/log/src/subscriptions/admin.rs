@@ -126,9 +126,6 @@ impl Log {
 
     /// Like [`create_subscription`](Self::create_subscription), but creates a feed if `feed` is
     /// set.
-    ///
-    /// # Errors
-    /// As [`create_subscription`](Self::create_subscription).
     #[boxed]
     pub async fn create_subscription_with(
         self: &Arc<Self>,
@@ -205,9 +202,6 @@ impl Log {
 
     /// Deletes a durable subscription. Once this returns, its name can be reused, and a feed copies
     /// no more records.
-    ///
-    /// # Errors
-    /// The subscription does not exist, or the catalog is unavailable.
     #[boxed]
     pub async fn delete_subscription(self: &Arc<Self>, name: &str) -> Result<(), Error> {
         let command = Command::DeleteSubscription { name: name.to_owned() };
@@ -234,9 +228,6 @@ impl Log {
 
     /// Lists up to `limit` durable subscriptions whose names start with `prefix` and sort after
     /// `after`, and all open ephemeral ones. A `limit` of 0 selects the default.
-    ///
-    /// # Errors
-    /// The limit is out of range, or the catalog is not available yet.
     #[boxed]
     pub async fn list_subscriptions(
         self: &Arc<Self>,

@@ -21,9 +21,6 @@ const BACKOFF: Backoff = Backoff::from_millis(5, 200);
 impl Log {
     /// Returns the offset at which a durable subscription starts in a partition, if it has no
     /// position there yet.
-    ///
-    /// # Errors
-    /// The partition's leader does not respond in time.
     #[boxed]
     pub async fn subscription_start(
         self: &Arc<Self>,

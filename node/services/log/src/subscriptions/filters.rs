@@ -31,9 +31,6 @@ impl FilterCache {
     }
 
     /// Returns the compiled filter from the cache, compiling it on a miss.
-    ///
-    /// # Errors
-    /// The filter is invalid.
     pub(crate) fn get_or_compile(&self, text: &FilterText) -> Result<Filter, Error> {
         let lookup = |generations: &mut [HashMap<FilterText, Filter>; 2]| {
             let [recent, older] = generations;

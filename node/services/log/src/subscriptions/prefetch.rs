@@ -87,9 +87,6 @@ impl PrefetchBuffer {
 
     /// Takes up to `count` records from a single batch, with at most `bytes_max` bytes (but at
     /// least one record). The result is empty only if the buffer is empty or `count` is 0.
-    ///
-    /// # Errors
-    /// A batch cannot be decoded.
     pub(super) fn take(
         &mut self,
         count: usize,

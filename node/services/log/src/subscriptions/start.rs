@@ -17,9 +17,6 @@ use crate::Log;
 
 /// Converts `start` to an offset for each partition. A partition that is missing from the result,
 /// for example because it is being created, is read from its beginning.
-///
-/// # Errors
-/// A shard has no leader before the deadline.
 pub(super) async fn resolve(
     log: &Arc<Log>,
     start: Start,
@@ -76,9 +73,6 @@ where
 
 /// Returns a durable subscription's committed offset in each partition. Where there is none, first
 /// commits the start offset.
-///
-/// # Errors
-/// A shard has no leader before the deadline.
 pub(super) async fn durable_positions(
     log: &Arc<Log>,
     subscription: &Subscription,
@@ -104,9 +98,6 @@ pub(super) async fn durable_positions(
 /// Gives durable subscriptions a position in the partitions that are newer than they are, from the
 /// id `first` on. Without one, the lag and the losses of a stopped consumer would not be counted
 /// there. Returns the id at which the next call begins.
-///
-/// # Errors
-/// A shard has no leader before the deadline.
 pub(super) async fn commit_in_new_partitions(
     log: &Arc<Log>,
     first: PartitionId,
@@ -160,9 +151,6 @@ pub(super) async fn resolve_for(
 }
 
 /// Determines where a durable subscription starts in each partition, and commits those offsets.
-///
-/// # Errors
-/// A shard has no leader before the deadline.
 pub(super) async fn resolve_and_commit(
     log: &Arc<Log>,
     committer: Committer,

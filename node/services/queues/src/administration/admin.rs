@@ -228,9 +228,6 @@ impl Queues {
     }
 
     /// Returns a queue's settings and statistics.
-    ///
-    /// # Errors
-    /// Unknown queue, or its leader does not respond in time.
     #[boxed]
     pub async fn describe_queue(self: &Arc<Self>, name: &str) -> Result<Description, Error> {
         let CatalogQueue { topic, queue } = self.catalog_queue(name).await?;
@@ -278,18 +275,12 @@ impl Queues {
 
     /// Deletes a queue and its messages; on return, the name can be reused. Messages that are
     /// already being moved to another queue still arrive there.
-    ///
-    /// # Errors
-    /// Unknown queue, or catalog unavailable.
     #[boxed]
     pub async fn delete_queue(self: &Arc<Self>, name: &str) -> Result<(), Error> {
         self.delete_queue_by_id(self.catalog_queue(name).await?.topic.topic, name).await
     }
 
     /// Like [`delete_queue`](Self::delete_queue), but spares a later queue of the same name.
-    ///
-    /// # Errors
-    /// Unknown queue, or catalog unavailable.
     #[boxed]
     pub async fn delete_queue_by_id(&self, id: TopicId, name: &str) -> Result<(), Error> {
         let deleted = self.topics.delete_by_id(id, name, self.node.default_deadline()).await;
@@ -399,9 +390,6 @@ impl Queues {
     }
 
     /// Reads a queue's counts from its current shard, and waits for the end of a move's pause.
-    ///
-    /// # Errors
-    /// Unknown queue, or no leader in time.
     pub async fn follow_counts(
         &self,
         queue: PartitionId,

@@ -41,9 +41,6 @@ impl QueueInfo {
 
 impl Queues {
     /// Returns the metadata of one queue.
-    ///
-    /// # Errors
-    /// Unknown queue, or the catalog is not loaded yet.
     pub fn queue_info(&self, name: &str) -> Result<QueueInfo, Error> {
         self.node.catalog.look_up(|catalog| {
             let found = catalog.topic_named(name).and_then(QueueInfo::of);
@@ -52,9 +49,6 @@ impl Queues {
     }
 
     /// Returns up to `max` queues whose names start with `prefix` and sort after `after`, by name.
-    ///
-    /// # Errors
-    /// `max` is out of range, or the catalog is not loaded yet.
     pub fn queue_infos(
         &self,
         prefix: &str,

@@ -56,9 +56,6 @@ impl MessageBytes {
 
 impl Queues {
     /// Returns a page of queues in name order, and whether more follow.
-    ///
-    /// # Errors
-    /// `limit` is out of range, or the catalog is not loaded yet.
     #[boxed]
     pub async fn list_queues(
         self: &Arc<Self>,

@@ -260,9 +260,6 @@ impl Queues {
     /// messages were released too. Otherwise, and after an error, the caller must release them.
     /// With `is_permanent`, a leader of 0.3.0 that has the consumer only in memory deletes an
     /// `auto_delete` queue before it responds.
-    ///
-    /// # Errors
-    /// Unknown queue, or no leader in time.
     #[boxed]
     pub async fn detach(
         self: &Arc<Self>,

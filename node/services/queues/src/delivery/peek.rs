@@ -61,9 +61,6 @@ pub struct PeekPage {
 
 impl Queues {
     /// Returns up to `max` unsettled messages starting at offset `from`, oldest first.
-    ///
-    /// # Errors
-    /// Unknown queue, `max` out of range, or no leader in time.
     #[boxed]
     pub async fn peek(
         self: &Arc<Self>,

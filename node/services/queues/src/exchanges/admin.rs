@@ -34,9 +34,6 @@ impl Queues {
     }
 
     /// Replaces the alternate exchange and the labels (client-defined metadata) of an exchange.
-    ///
-    /// # Errors
-    /// Fails if the exchange is unknown, a value is invalid, or the catalog is unavailable.
     #[boxed]
     pub async fn alter_exchange(&self, alter: AlterExchange) -> Result<(), Error> {
         let name = alter.name.clone();
@@ -62,9 +59,6 @@ impl Queues {
     }
 
     /// Returns an exchange from this node's copy of the catalog.
-    ///
-    /// # Errors
-    /// Fails if the exchange is unknown, or the catalog is not loaded yet.
     pub fn exchange_info(&self, name: &str) -> Result<Arc<Exchange>, Error> {
         self.node.catalog.look_up(|catalog| {
             catalog.cluster().ok_or_else(Error::not_ready)?;
@@ -89,9 +83,6 @@ impl Queues {
     }
 
     /// Returns an up-to-date description of an exchange.
-    ///
-    /// # Errors
-    /// Unknown exchange, or catalog unavailable.
     #[boxed]
     pub async fn describe_exchange(self: &Arc<Self>, name: &str) -> Result<Description, Error> {
         self.node.catalog_barrier(self.node.default_deadline()).await?;
@@ -105,9 +96,6 @@ impl Queues {
 
     /// Returns up to `limit` (0: the default) exchanges whose names start with `prefix` and sort
     /// after `after`, and whether more follow. The default exchange is not listed.
-    ///
-    /// # Errors
-    /// Fails if `limit` is out of range, or the catalog is not loaded yet.
     pub fn list_exchanges(
         self: &Arc<Self>,
         prefix: &str,

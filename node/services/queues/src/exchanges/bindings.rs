@@ -96,9 +96,6 @@ impl Queues {
     }
 
     /// Deletes a binding, ignoring its filter. Returns false if it does not exist.
-    ///
-    /// # Errors
-    /// Unknown exchange or queue, or catalog unavailable.
     #[boxed]
     pub async fn unbind(self: &Arc<Self>, spec: BindingSpec) -> Result<bool, Error> {
         self.node.catalog_barrier(self.node.default_deadline()).await?;
@@ -110,9 +107,6 @@ impl Queues {
 
     /// Returns the routing keys of up to `limit` bindings of an exchange. Skips bindings whose
     /// queue was deleted.
-    ///
-    /// # Errors
-    /// The catalog is not current.
     pub fn active_keys(&self, source: &str, limit: usize) -> Result<Vec<String>, Error> {
         self.node.catalog.require_current()?;
         Ok(self.node.catalog.read(|catalog| {
@@ -132,9 +126,6 @@ impl Queues {
 
     /// Reconnects a binding whose queue was deleted to the new queue with id `queue`. Does nothing
     /// if the binding or the new queue no longer exists.
-    ///
-    /// # Errors
-    /// The catalog is unavailable.
     #[boxed]
     pub async fn resume_binding(&self, listed: &BindingInfo, queue: u64) -> Result<(), Error> {
         let (binding, queue) = (BindingId(listed.id), TopicId(queue));
@@ -144,9 +135,6 @@ impl Queues {
     }
 
     /// Returns a page of bindings in id order, and whether more follow.
-    ///
-    /// # Errors
-    /// Unknown exchange or queue, `limit` out of range, or the catalog is not loaded yet.
     pub fn list_bindings(
         self: &Arc<Self>,
         query: &BindingQuery,

@@ -133,9 +133,6 @@ impl Queues {
 
     /// Publishes like [`Queues::publish`], but skips the `subscribers` that are blocked. The
     /// messages that one of them does not get go to its dead-letter queue, if it has one.
-    ///
-    /// # Errors
-    /// As [`Queues::publish`].
     pub async fn publish_to_subscribers(
         self: &Arc<Self>,
         publish: Publish,

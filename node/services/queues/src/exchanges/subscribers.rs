@@ -112,9 +112,6 @@ impl Subscriber {
 
 impl Queues {
     /// Returns the subscriptions of an exchange that need more than routing.
-    ///
-    /// # Errors
-    /// The catalog is not current.
     pub fn subscribers(&self, source: &str) -> Result<Vec<Subscriber>, Error> {
         self.node.catalog.require_current()?;
         Ok(self.node.catalog.read(|catalog| {

@@ -41,9 +41,6 @@ impl fmt::Display for Address {
 
 impl Address {
     /// Parses an address.
-    ///
-    /// # Errors
-    /// The text is not a valid address.
     pub fn parse(text: &str) -> Result<Self, Error> {
         let found = match text.split_once(':') {
             Some(("queue", name)) if !name.is_empty() => Some(Self::Queue(name.to_owned())),

@@ -63,9 +63,6 @@ fn elapsed(since_ms: i64, now_ms: i64) -> u64 {
 impl Queues {
     /// Returns the outcomes of a queue that this node leads, and whose `counts` were just read.
     /// Reads rows only if a message is over a minute old.
-    ///
-    /// # Errors
-    /// A storage error.
     pub fn outcomes(
         &self,
         shard: &Shard,

@@ -17,9 +17,6 @@ const PAGE: u32 = 200;
 impl Queues {
     /// Returns the origins of the first `messages_max` messages in a redrive's queue, and the
     /// offset after the last of them. `None` if the redrive needs further messages.
-    ///
-    /// # Errors
-    /// Unknown queue, or its leader does not respond in time.
     #[boxed]
     pub async fn origins(
         self: &Arc<Self>,

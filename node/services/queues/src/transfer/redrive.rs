@@ -173,9 +173,6 @@ impl Queues {
 
     /// Cancels a redrive unless it has finished, and returns its status. Messages that were already
     /// moved stay in the target, and those that wait for room return to the end of the queue.
-    ///
-    /// # Errors
-    /// As [`Broker::describe_redrive`].
     #[boxed]
     pub async fn cancel_redrive(
         self: &Arc<Self>,
@@ -189,9 +186,6 @@ impl Queues {
     }
 
     /// Starts a redrive and returns a handle for following its progress.
-    ///
-    /// # Errors
-    /// As [`Broker::start_redrive`].
     #[boxed]
     pub async fn redrive(
         self: &Arc<Self>,

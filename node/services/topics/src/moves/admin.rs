@@ -222,9 +222,6 @@ impl Topics {
 
     /// Cancels the running moves of a partition, a topic or the cluster, and returns their new
     /// states.
-    ///
-    /// # Errors
-    /// The topic or partition does not exist, or the catalog is unavailable.
     #[boxed]
     pub async fn cancel_moves(
         &self,

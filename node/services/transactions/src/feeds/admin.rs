@@ -39,9 +39,6 @@ impl Feeds {
     }
 
     /// Creates a feed from one topic.
-    ///
-    /// # Errors
-    /// As [`create`](Self::create).
     #[boxed]
     pub async fn create_for_topic(&self, feed: NewFeed) -> Result<(), Error> {
         let NewFeed { name, topic, queue, start_offset, events, label } = feed;
@@ -71,9 +68,6 @@ impl Feeds {
     }
 
     /// Returns the names of the existing topics that a feed with this pattern would read.
-    ///
-    /// # Errors
-    /// The pattern is invalid.
     pub fn sources(&self, pattern: &str, syntax: PatternSyntax) -> Result<Vec<String>, Error> {
         let pattern = compile_pattern(pattern, syntax)?;
         Ok(self.node.catalog.read(|catalog| {
@@ -136,9 +130,6 @@ impl Feeds {
     }
 
     /// Returns the visible feeds whose names start with `prefix`, sorted by name.
-    ///
-    /// # Errors
-    /// The catalog is unavailable.
     #[boxed]
     pub async fn list(&self, prefix: &str, visible: &NameFilter) -> Result<Vec<FeedInfo>, Error> {
         self.node.ensure_current_catalog(self.node.default_deadline()).await?;
@@ -224,9 +215,6 @@ impl Feeds {
     }
 
     /// Handles a request for the reasons why a feed is paused, on a shard's leader.
-    ///
-    /// # Errors
-    /// This node does not lead the shard.
     pub async fn serve_pauses(
         &self,
         reading: &ReadContext<'_>,

@@ -26,9 +26,6 @@ pub struct Unindexed {
 
 /// Returns the next part of the log below the last stable offset; `None` if the index is complete
 /// or disabled. `view` must be a snapshot.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn unindexed(
     view: &dyn View,
     IndexKeys { space, partition }: IndexKeys,
@@ -57,18 +54,12 @@ fn contains(range: &AbortedRange, batch: &Batch) -> bool {
 }
 
 /// Returns the row of a key.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn row(view: &dyn View, keys: IndexKeys, key: &[u8]) -> Result<Option<LookupRow>, Error> {
     let value = view.get(Family::State, &keys.lookup(key))?;
     value.map(|value| LookupRow::decode(keys.space.shard, &value)).transpose()
 }
 
 /// Returns the first keys and rows in `range`, which is a part of [`IndexKeys::lookups`].
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn rows(
     view: &dyn View,
     keys: IndexKeys,
@@ -86,9 +77,6 @@ pub fn rows(
 }
 
 /// Returns the batch that a row refers to, unless it has been removed.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn batch(view: &dyn View, keys: IndexKeys, row: LookupRow) -> Result<Option<Batch>, Error> {
     let base_offset = row.base_offset;
     let value = view.get(Family::State, &key::batch(keys.space, keys.partition, base_offset))?;

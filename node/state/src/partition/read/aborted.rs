@@ -67,9 +67,6 @@ impl AbortedRow {
 
 /// Returns the aborted transactions that overlap the offsets `from..to`, sorted by first offset.
 /// Reads only the ranges that ended before the last stable offset reached `to`, and one scan more.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn aborted(
     view: &dyn View,
     space: Space,

@@ -101,9 +101,6 @@ pub fn batches_from(
 
 /// Returns at most `rows` batches that begin below the offset `to`, newest first. The last of them
 /// can be below the log start.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn batches_before(
     view: &dyn View,
     space: Space,

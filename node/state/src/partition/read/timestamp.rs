@@ -30,9 +30,6 @@ pub enum TimestampSearch {
 
 /// Finds the first batch at or after `from` whose maximum timestamp is at least `timestamp`.
 /// Examines up to `rows_max` batches (at least one), plus about 40 for the binary search.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn batch_at_timestamp(
     view: &dyn View,
     space: Space,
@@ -76,9 +73,6 @@ pub fn batch_at_timestamp(
 /// Returns the first batch that has the log's highest timestamp, or `None` if no batch has a
 /// timestamp. If the highest timestamp ever written has been deleted or compacted away, searches
 /// only the last `rows_max` batches (at least one).
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn batch_of_max_timestamp(
     view: &dyn View,
     space: Space,

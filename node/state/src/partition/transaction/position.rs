@@ -66,9 +66,6 @@ pub fn stage_position(
 }
 
 /// Advances or releases a pinned position. Does nothing if its partition was deleted.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn finish_position(
     partitions: &Partitions,
     context: Context<'_>,

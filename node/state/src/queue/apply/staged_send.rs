@@ -71,9 +71,6 @@ impl Queues {
     /// Stores a staged send, even if the queue's current settings would reject it, and acquires
     /// `payload`. Returns `None` and stores nothing if the queue was deleted or has no offsets
     /// left.
-    ///
-    /// # Errors
-    /// Fails on a storage error.
     pub fn commit_send(
         &mut self,
         partitions: &mut Partitions,

@@ -50,9 +50,6 @@ impl Queues {
 
     /// Applies staged settlements, however long ago the deadlines of their leases passed. Does
     /// nothing if the queue was deleted.
-    ///
-    /// # Errors
-    /// Fails on a storage error.
     pub fn commit_settle(
         &mut self,
         partitions: &mut Partitions,

@@ -29,9 +29,6 @@ fn pages(
 
 /// Returns a message's history. `None` if the queue is not tracked, nothing was recorded, or the
 /// message left the queue at least `track_ms` before `now_ms`.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn track(
     view: &dyn View,
     space: Space,
@@ -62,9 +59,6 @@ pub fn track(
 
 /// Returns the offsets of at most `limit` messages with this alias, newest first. An alias is
 /// deleted a little after its message's [`track`] has ended.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn find_alias(
     view: &dyn View,
     space: Space,
@@ -104,9 +98,6 @@ impl Bucket {
 }
 
 /// Returns the aliases of each of a bucket's messages, in the order in which they were given.
-///
-/// # Errors
-/// Fails on a storage error.
 pub fn aliases(
     view: &dyn View,
     space: Space,

@@ -16,9 +16,6 @@ type Skipped = BTreeMap<String, String>;
 
 /// Returns the mirror of a topic with these configs, and the configs that it cannot have. `topic`
 /// has no settings yet. Kafka's other configs are reset, and Kontiki's own are left unchanged.
-///
-/// # Errors
-/// The node has no catalog yet.
 pub fn mirror_spec(
     session: &Session,
     (topic, source): (NewTopic, String),

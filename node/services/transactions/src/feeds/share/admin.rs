@@ -293,9 +293,6 @@ impl Feeds {
 
     /// Deletes the positions and the failed records of a group without members, in one topic or in
     /// all. Returns whether it had any.
-    ///
-    /// # Errors
-    /// The catalog or a shard is unavailable.
     #[boxed]
     pub async fn delete_shares(&self, group: &str, topic: Option<TopicId>) -> Result<bool, Error> {
         self.node.catalog_barrier(self.node.default_deadline()).await?;
@@ -318,9 +315,6 @@ impl Feeds {
 
     /// Returns a group's progress in the partitions in which it has a position, sorted by topic and
     /// partition. `selects` chooses them by the topic's name and the partition's number.
-    ///
-    /// # Errors
-    /// The catalog or a shard is unavailable.
     #[boxed]
     pub async fn share_progress(
         &self,
