@@ -30,7 +30,9 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 pub(super) struct Cursors {
     cleanups: (u64, String),
-    /// Passes the rows that wait for disk space, at which `cleanups` stays.
+    /// The cursor for [`Scope::Deletions`], used while the disk is full. It moves past the rows
+    /// that need a batch to be rewritten. `cleanups` stays before those rows, so that they are
+    /// handled once there is space again.
     deletions: (u64, String),
     ids: (u64, IdDigest),
     /// The [`StoreRows::spared_to`] with which the cursors have passed rows.

@@ -66,8 +66,10 @@ pub(super) async fn serve(
         Err(error) => Err(error),
     };
     let Err(error) = &result else { return result };
-    // The router repeats a receive after such an error, but credit counts from its first delivery.
-    // The error of a missing quorum comes only when no time to wait is left.
+    // The router retries a receive after a move or a failover. The consumer's credit counts from
+    // the first attempt, so a retry could deliver the same amount again. A receive that has
+    // delivered messages therefore ends with an empty response instead of such an error.
+    // `NO_QUORUM` is not retried, because the attempt has already waited for a quorum.
     let is_repeated = error.is_moved() || error.is_failover() && error.code != Code::NO_QUORUM;
     if has_leases && (is_repeated || error.kind == Kind::Throttled) {
         // Later leases must not overtake these, so make the consumer's node return them all.

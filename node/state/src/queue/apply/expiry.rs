@@ -76,8 +76,10 @@ impl QueueUpdate<'_> {
         self.time_to_live_ms(Offset(0))
     }
 
-    /// Returns when the queue's time to live ends for a new message, if spared messages keep the
-    /// search from reaching it by then.
+    /// Returns the time at which a message stored now exceeds the queue's time to live, if the
+    /// message needs its own timer for that. It does while the queue has [`Spared`] messages with a
+    /// different time to live: the search for expired messages starts at the oldest one and uses
+    /// that time to live, so it would not expire the new message at the right time.
     pub(super) fn ttl_timer_ms(&self) -> Option<i64> {
         let ttl_ms = self.settings.time_to_live_ms;
         (ttl_ms != UNLIMITED && ttl_ms != self.oldest_ttl_ms())
