@@ -1,6 +1,7 @@
 //! Share groups with retention, resets, rights, backups and findings.
 
 mod copying;
+mod deletion;
 mod redelivery;
 mod responses;
 
