@@ -5,6 +5,7 @@
 //!
 //! Memory: about twice a fetch's records, and 100 bytes for each record that the member holds.
 
+mod deletions;
 mod settle;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -95,6 +96,8 @@ pub struct Consumer {
 /// A member's state in one partition.
 #[derive(Default)]
 struct Slot {
+    /// The topic's name; empty before the first receive.
+    topic: String,
     /// The queue's id, and the member as its consumer.
     attachment: Option<(TopicId, Arc<Attachment>)>,
     phase: Phase,
@@ -214,8 +217,10 @@ impl Consumer {
                 break;
             }
         }
+        let (checked, mut taken) = self.check_log_starts(fetch, Instant::now() + limit).await;
+        taken.extend(self.take(&Fetch { partitions: Arc::new(checked), ..*fetch }));
         let encode = |copies: Vec<Copy>| records::encode(&copies);
-        self.take(fetch).into_iter().map(|(at, it)| (at, it.and_then(encode))).collect()
+        taken.into_iter().map(|(at, it)| (at, it.and_then(encode))).collect()
     }
 
     fn has_slot(&self, fetch: &Fetch, selects: impl Fn(&Slot) -> bool) -> bool {
@@ -397,6 +402,7 @@ impl Consumer {
     ) -> Result<Vec<Copy>, Error> {
         let (plan, id) = self.feeds.prepare_share(&self.group, at).await?;
         let attachment = self.slots().get_mut(&at).map(|slot| {
+            slot.topic.clone_from(&plan.topic);
             // A reset replaces the queue.
             slot.attachment.take_if(|(known, _)| *known != id);
             let new =

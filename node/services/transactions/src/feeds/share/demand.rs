@@ -59,7 +59,7 @@ impl Feeds {
         all.entry(feed).or_insert_with(|| watch::Sender::new(until)).send_replace(until);
     }
 
-    /// Signals demand without waiting, because the queue's copies do not depend on the partition.
+    /// Signals demand without waiting, because the queue may have copies already.
     pub(super) fn signal_demand(&self, plan: &Plan, partition: u32) {
         let (catalog, node) = (&self.node.catalog, Arc::clone(&self.node));
         let feed = catalog.read(|it| it.subscription_named(&plan.name).map(|row| row.id));
