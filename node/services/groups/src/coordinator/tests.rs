@@ -3,6 +3,7 @@
 mod assignors;
 mod classic;
 mod consumer;
+mod lost_grants;
 mod mixed;
 mod model;
 
