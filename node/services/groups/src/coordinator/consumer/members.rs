@@ -29,6 +29,9 @@ pub(super) struct Member {
     /// Newly assigned partitions, each with the deadline until which the member's heartbeats may
     /// still omit it from their owned partitions.
     pub(super) recently_assigned: BTreeMap<TopicPartition, u64>,
+    /// The partitions that a Kafka client was granted after the response to its last report, and
+    /// without a new epoch. Its heartbeats do not show whether it has received them.
+    pub(super) unconfirmed: Partitions,
     /// Whether the member has reported its current assignment to this coordinator.
     pub(super) has_acknowledged: bool,
 }
@@ -57,6 +60,7 @@ impl Member {
             revoke_until,
             long_poll: None,
             recently_assigned: BTreeMap::new(),
+            unconfirmed: Partitions::default(),
             has_acknowledged: false,
         }
     }
@@ -275,6 +279,7 @@ impl ConsumerGroup {
         member.row.revoking.0.clear();
         member.row.assigned.0.clear();
         member.recently_assigned.clear();
+        member.unconfirmed.0.clear();
         member.revoke_until = None;
         Ok(())
     }

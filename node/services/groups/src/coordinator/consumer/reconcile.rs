@@ -26,6 +26,9 @@ impl ConsumerGroup {
         let is_reported =
             |at: &TopicPartition| reported.is_some_and(|(_, owned)| owned.0.contains(at));
         member.recently_assigned.retain(|at, until| now < *until && !is_reported(at));
+        if reported.is_some() {
+            member.unconfirmed.0.clear();
+        }
         let (row, recent) = (&mut member.row, &member.recently_assigned);
         // A gRPC member's heartbeat may arrive late. Such a heartbeat cannot list partitions that
         // were assigned after it was sent.
@@ -42,11 +45,18 @@ impl ConsumerGroup {
         if !row.revoking.0.is_empty() {
             return false;
         }
-        member.revoke_until = None;
 
         let surplus = row.assigned.0.keys().filter(|at| !row.target.0.contains(at));
         let surplus: Vec<TopicPartition> = surplus.copied().collect();
         let shrinks = !surplus.is_empty();
+        // A member that has lost the grant of exactly these partitions would see no change, and
+        // librdkafka reports only changes. They are not free either, because it may have received
+        // them. The grant is therefore repeated until the member reports its partitions.
+        if shrinks && member.unconfirmed.0.iter().eq(&surplus) {
+            member.start_rebalance_timeout(now);
+            return false;
+        }
+        member.revoke_until = None;
         if shrinks {
             *context.changed = true;
             for at in surplus {
@@ -60,16 +70,25 @@ impl ConsumerGroup {
                 return true;
             }
         }
+        // A member that misses a new epoch must report its partitions, or it is fenced.
+        let may_be_missed = reported.is_none() && row.epoch == epoch;
         if row.epoch != epoch {
             (row.previous_epoch, row.epoch) = (row.epoch, epoch);
             *context.changed = true;
         }
+        self.grant_free(context, id, may_be_missed) || shrinks
+    }
+
+    /// Assigns the partitions of a member's target that are free, and returns whether there were
+    /// any. `may_be_missed`: the member's next heartbeat will not show a lost response.
+    fn grant_free(&mut self, context: &mut Context<'_>, id: &str, may_be_missed: bool) -> bool {
+        let (now, epoch, row) = (context.now(), *context.epoch, &self.members[id].row);
         let missing = row.target.0.iter().filter(|at| !row.assigned.0.contains_key(at));
         let missing: Vec<TopicPartition> = missing.copied().collect();
         let free: Vec<TopicPartition> =
             missing.into_iter().filter(|at| !self.is_owned_by_other(id, at)).collect();
         if free.is_empty() {
-            return shrinks;
+            return false;
         }
         *context.changed = true;
         let member = self.members.get_mut(id).expect("the caller passes an existing member");
@@ -77,6 +96,8 @@ impl ConsumerGroup {
         // period. Kafka clients need none, because they send one heartbeat at a time.
         if member.row.connection > 0 {
             member.recently_assigned.extend(free.iter().map(|at| (*at, now + ASSIGNMENT_GRACE_MS)));
+        } else if may_be_missed {
+            member.unconfirmed.0.extend(&free);
         }
         member.row.assigned.0.extend(free.into_iter().map(|at| (at, epoch)));
         true
