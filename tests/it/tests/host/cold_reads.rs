@@ -11,13 +11,23 @@ use kontiki_client::{Client, Options, v1};
 use kontiki_it::fixture::{Fixture, TOPIC};
 use kontiki_it::process::NodeSpec;
 use kontiki_it::slow_disk::SlowDisk;
-use kontiki_it::{Cluster, LaunchConfig, read_all, wait};
+use kontiki_it::{Cluster, LaunchConfig, Ledger, Writer, WriterOptions, read_all, wait};
 
-const CONFIG: &str = "[server]\nworker_threads = 1\n";
+/// The block cache is as small as possible, and large rows exceed it with few writes.
+const CONFIG: &str = r#"
+[server]
+worker_threads = 1
+[storage]
+block_cache_bytes = "1MiB"
+[raft]
+inline_bytes_max = "8KiB"
+"#;
 /// The sizes of a body that is stored in its row, and of one in a segment.
 const SIZES: [usize; 2] = [1_500, 9_000];
 const QUEUE: &str = "jobs";
 const STORE: &str = "ledger";
+/// A topic whose records are all stored in rows.
+const ROWS_TOPIC: &str = "rows";
 
 /// Probes a node during each of its reads.
 #[derive(Default)]
@@ -80,6 +90,23 @@ async fn write_messages_and_events(client: &Client) {
     }
 }
 
+/// Writes more rows than the block caches of two nodes hold. Whatever background tasks have cached,
+/// a step that needs all of these rows must then read files.
+async fn write_rows(cluster: &Cluster) {
+    cluster.create_topic(ROWS_TOPIC, 1).await;
+    let options = WriterOptions {
+        batch_records: 1,
+        value_bytes: 7_500,
+        ..WriterOptions::new(ROWS_TOPIC, 0, 1)
+    };
+    let mut writer = Writer::start(cluster.addresses(), Arc::new(Ledger::new()), options);
+    // Each wait has its own timeout, which a slow host needs.
+    for _ in 0..3 {
+        writer.wait_for_progress(100).await;
+    }
+    writer.stop().await;
+}
+
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
 pub async fn no_runtime_thread_waits_for_a_disk_read(disk: &SlowDisk) {
     let launch = LaunchConfig { config: Some(CONFIG.to_owned()), ..LaunchConfig::default() };
@@ -90,6 +117,7 @@ pub async fn no_runtime_thread_waits_for_a_disk_read(disk: &SlowDisk) {
             .unwrap();
     Box::pin(write_messages_and_events(&client)).await;
     cluster.node(3).terminate().await;
+    Box::pin(write_rows(&cluster)).await;
     let mut fixture = Fixture::with_cluster(cluster).await;
     let cluster = &mut fixture.cluster;
     // A restart moves all rows to files, and empties the block cache.
@@ -105,12 +133,17 @@ pub async fn no_runtime_thread_waits_for_a_disk_read(disk: &SlowDisk) {
 
     cluster.node(3).start();
     cluster.node(3).wait_ready().await;
-    let (shard, _) = cluster.leader(TOPIC, 0).await;
-    cluster.transfer_leadership(shard, 3).await;
+    // Node 3 can lead a shard only after it has received all of its entries.
+    for topic in [ROWS_TOPIC, TOPIC] {
+        let (shard, _) = cluster.leader(topic, 0).await;
+        cluster.transfer_leadership(shard, 3).await;
+    }
     check.verify("replication");
 
     cluster.node(3).terminate().await;
-    read_all(&cluster.any_node(), TOPIC, 0).await;
+    for topic in [ROWS_TOPIC, TOPIC] {
+        read_all(&cluster.any_node(), topic, 0).await;
+    }
     let page = Box::pin(client.events(STORE).read(Read::new(Selection::all()))).await.unwrap();
     assert_eq!(page.events.len(), SIZES.len());
     let receive = v1::ReceiveRequest {
