@@ -156,7 +156,7 @@ pub enum FatalError {
 pub enum StartError {
     /// A setting is invalid.
     #[error(transparent)]
-    Options(#[from] crate::options::InvalidOption),
+    Options(#[from] kontiki_storage::settings::InvalidOption),
     /// Storage failed.
     #[error(transparent)]
     Storage(#[from] kontiki_storage::Error),

@@ -66,7 +66,7 @@ pub use self::log::transfers::CopyProgress;
 pub use self::machine::{Machine, MachineFactory, Stamp};
 pub use self::metrics::Metrics;
 pub use self::node::{RaftNode, RaftNodeConfig, Suspension};
-pub use self::options::{InvalidOption, Options, PEER_WINDOW_BYTES, SHORT_COMMIT, is_one_batch};
+pub use self::options::{Options, PEER_WINDOW_BYTES, SHORT_COMMIT, is_one_batch};
 pub use self::probe::{AppliedEntry, NoProbe, Probe};
 pub use self::replica::ApplyLock;
 pub use self::shard::{

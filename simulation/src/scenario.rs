@@ -150,10 +150,10 @@ impl ScenarioFile {
         in_range("round_trip_ms", self.round_trip_ms.unwrap_or(0), ROUND_TRIP_MS)?;
         in_range("sync_ms", self.sync_ms(), SYNC_MS)?;
         in_range("cluster.shards", self.cluster.shards.into(), 1..=32)?;
-        let cluster = self.cluster.validate();
-        cluster.or_else(|it| in_range(it.field, it.value, it.low..=it.high))?;
-        self.raft.validate().map_err(|it| (format!("raft.{}", it.field), it.to_string()))?;
-        self.broker.validate().map_err(|it| (format!("broker.{}", it.field), it.to_string()))?;
+        let cluster = self.cluster.check_ranges("cluster");
+        cluster.or_else(|it| in_range(&it.key, it.value, it.min..=it.max))?;
+        self.raft.validate().map_err(|it| (it.key, it.text))?;
+        self.broker.validate().map_err(|it| (it.key, it.text))?;
         let mut placed = BTreeSet::new();
         for (name, nodes) in &self.zones {
             let key = format!("zones.{name}");

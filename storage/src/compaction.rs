@@ -9,8 +9,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
-use documented::DocumentedFields;
-use serde::{Deserialize, Serialize};
 
 pub use self::erase::SegmentPass;
 use crate::accounting::{Accounting, Relocation, current_space};
@@ -30,21 +28,15 @@ const ROWS_PER_LOCK: usize = 256;
 
 const FORWARD: Order = Order::Forward;
 
-/// Threshold and rate limit for the compaction of payload segments.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, DocumentedFields)]
-#[serde(deny_unknown_fields, default)]
-pub struct Options {
+crate::settings! {
+    /// Threshold and rate limit for the compaction of payload segments.
+    pub struct Options;
+
     /// A full segment file is compacted when the fraction of its bytes that is still in use falls
     /// below this value. 0 to 1.
-    pub live_share_min: f64,
+    live_share_min: f64 = 0.5;
     /// Maximum number of payload bytes moved in one compaction step.
-    pub bytes_per_step: u64,
-}
-
-impl Default for Options {
-    fn default() -> Self {
-        Self { live_share_min: 0.5, bytes_per_step: 8 << 20 }
-    }
+    bytes_per_step: u64 = 8 << 20;
 }
 
 /// Result of one compaction step.

@@ -30,7 +30,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use kontiki_encryption::Key;
 
-pub use self::options::{InvalidOption, Options};
+pub use self::options::Options;
 pub use self::os::create_private_dir;
 pub use self::reader::SegmentReader;
 

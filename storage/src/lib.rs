@@ -25,6 +25,7 @@ pub mod payload;
 mod pins;
 pub mod range;
 pub mod row;
+pub mod settings;
 pub mod space;
 
 pub use accounting::Accounting;

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use kontiki_server::DevOptions;
 
 use crate::cli::SettingArgs;
-use crate::config::{self, Config, ConfigError, InvalidSetting, Layer};
+use crate::config::{self, Config, ConfigError, InvalidOption, Layer};
 use crate::exit::Failure;
 
 /// Arguments of `kontiki server`.
@@ -80,9 +80,7 @@ fn load(layers: &[Layer], insecure: bool) -> Result<Config, ConfigError> {
 
 fn check_settings(layers: &[Layer], config: &Config, insecure: bool) -> Result<(), ConfigError> {
     config.node.validate_server().map_err(|(key, why)| {
-        let invalid =
-            InvalidSetting { key: format!("node.{key}"), text: format!("node.{key} {why}") };
-        config::with_origin(layers, invalid)
+        config::with_origin(layers, InvalidOption::new(&format!("node.{key}"), &why))
     })?;
     check_exposure(layers, config, insecure)
 }

@@ -13,7 +13,6 @@
 //! * [`wakeups`]: avoids the scheduler when the task of a connection or stream wakes itself
 //! * [`consumer`]: credit and unsettled messages of a queue consumer
 //! * [`definitions`]: the gRPC calls that need the rules of other gateways
-//! * [`options`]: validation of settings
 
 pub mod accept;
 pub mod authorization;
@@ -25,7 +24,6 @@ pub mod connections;
 pub mod consumer;
 pub mod definitions;
 pub mod http;
-pub mod options;
 pub mod peer_info;
 pub mod pipeline;
 pub mod secret;

@@ -1,6 +1,6 @@
 //! The configuration of a node. Sources, in increasing precedence: defaults, a TOML file,
-//! `KONTIKI_*` environment variables, flags. Each setting is documented once, on the field of its
-//! `Options` struct; `kontiki config print` shows that doc comment.
+//! `KONTIKI_*` environment variables, flags. Each setting is declared once, in the `settings!`
+//! table of the crate that uses it; `kontiki config print` shows its doc comment.
 
 mod deleted;
 mod descriptions;
@@ -18,6 +18,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 pub use kontiki_console::Mode as ConsoleMode;
+pub use kontiki_storage::settings::InvalidOption;
 use serde::{Deserialize, Serialize};
 
 pub use self::gateway::{GATEWAYS, Gateway, OFF};
@@ -111,31 +112,18 @@ fn origin_suffix(origin: Option<&str>) -> String {
     origin.map(|origin| format!(" (from {origin})")).unwrap_or_default()
 }
 
-/// A setting that failed validation.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct InvalidSetting {
-    /// Full key, such as `raft.heartbeat_ms`.
-    pub key: String,
-    /// The error message, which includes the key.
-    pub text: String,
-}
-
 impl Config {
     /// Validates all settings.
-    pub fn validate(&self) -> Result<(), InvalidSetting> {
-        let joined = |section: &str, key: &str, reason: &str| InvalidSetting {
-            key: format!("{section}.{key}"),
-            text: format!("{section}.{key} {reason}"),
+    pub fn validate(&self) -> Result<(), InvalidOption> {
+        let joined = |section: &str, key: &str, reason: &str| {
+            InvalidOption::new(&format!("{section}.{key}"), reason)
         };
         self.node.validate().map_err(|(key, reason)| joined("node", key, &reason))?;
         listen::validate(&self.listen, &self.node)
             .map_err(|(key, reason)| joined("listen", &key, &reason))?;
-        self.server.validate().map_err(|(key, reason)| joined("server", &key, &reason))?;
+        self.server.validate()?;
         self.tls.validate().map_err(|(key, reason)| joined("tls", key, &reason))?;
-        self.access.validate().map_err(|error| InvalidSetting {
-            key: format!("access.{}", error.field),
-            text: error.to_string().replacen("broker.", "access.", 1),
-        })?;
+        self.access.validate()?;
         self.access
             .validate_issuers(|url| kontiki_console::secure_url(url).is_some())
             .map_err(|(key, reason)| joined("access", &key, &reason))?;
@@ -143,29 +131,12 @@ impl Config {
             .validate()
             .and(self.console.validate_login(&self.access))
             .map_err(|(key, reason)| joined("console", key, &reason))?;
-        self.telemetry.validate().map_err(|(key, reason)| joined("telemetry", &key, &reason))?;
-        self.cluster.validate().map_err(|error| InvalidSetting {
-            // Unlike in the sections below, `error.field` is already the full key. Remove the wrong
-            // `broker.` prefix from the message.
-            key: error.field.to_owned(),
-            text: error.to_string().trim_start_matches("broker.").to_owned(),
-        })?;
-        self.broker.validate().map_err(|error| InvalidSetting {
-            key: format!("broker.{}", error.field),
-            text: error.to_string(),
-        })?;
-        self.raft.validate().map_err(|error| InvalidSetting {
-            key: format!("raft.{}", error.field),
-            text: error.to_string(),
-        })?;
-        self.storage.validate().map_err(|error| InvalidSetting {
-            key: format!("storage.{}", error.field),
-            text: format!("storage.{error}"),
-        })?;
-        self.segments.validate().map_err(|error| InvalidSetting {
-            key: format!("segments.{}", error.field),
-            text: format!("segments.{error}"),
-        })?;
+        self.telemetry.validate()?;
+        self.cluster.check_ranges("cluster")?;
+        self.broker.validate()?;
+        self.raft.validate()?;
+        self.storage.validate()?;
+        self.segments.validate()?;
         self.check_protocols()?;
         self.check_free_bytes()
     }
@@ -180,36 +151,31 @@ impl Config {
         raft
     }
 
-    fn check_protocols(&self) -> Result<(), InvalidSetting> {
-        let invalid = |section: &str, field: &str, error: &dyn std::error::Error| InvalidSetting {
-            key: format!("{section}.{field}"),
-            text: error.to_string(),
-        };
+    fn check_protocols(&self) -> Result<(), InvalidOption> {
         for gateway in &GATEWAYS {
             if let Some(Err(reason)) = gateway.explicit_address(&self.node).map(node::split) {
                 let key = format!("node.{}", gateway.key);
-                return Err(InvalidSetting { text: format!("{key} {reason}, or {OFF}"), key });
+                return Err(InvalidOption { text: format!("{key} {reason}, or {OFF}"), key });
             }
         }
-        self.grpc.validate().map_err(|error| invalid("grpc", error.field, &error))?;
-        self.kafka.validate().map_err(|error| invalid("kafka", error.field, &error))?;
-        self.amqp.validate().map_err(|error| invalid("amqp", error.field, &error))?;
-        self.management.validate().map_err(|error| invalid("management", error.field, &error))?;
-        self.sqs.validate().map_err(|error| invalid("sqs", error.field, &error))?;
-        let signed = self.sqs.validate_with_access(self.access.enabled);
-        signed.map_err(|error| invalid("sqs", error.field, &error))
+        self.grpc.check_ranges("grpc")?;
+        self.kafka.check_ranges("kafka")?;
+        self.amqp.check_ranges("amqp")?;
+        self.management.check_ranges("management")?;
+        self.sqs.validate()?;
+        self.sqs.validate_with_access(self.access.enabled)
     }
 
     /// Checks that, as the disk fills, Raft starts rejecting writes before the storage layer
     /// reaches its own free space limits, which would stop the node.
-    fn check_free_bytes(&self) -> Result<(), InvalidSetting> {
+    fn check_free_bytes(&self) -> Result<(), InvalidOption> {
         let limit = self.raft.free_bytes_append_min;
         let segments = self.segments.free_bytes_min + self.segments.segment_bytes;
         let needed = segments.max(self.storage.free_bytes_min);
         if limit >= needed {
             return Ok(());
         }
-        Err(InvalidSetting {
+        Err(InvalidOption {
             key: "raft.free_bytes_append_min".to_owned(),
             text: format!(
                 "raft.free_bytes_append_min = {limit}: must be at least {needed}, the larger of \

@@ -60,7 +60,7 @@ mod wal;
 mod wal_links;
 
 pub use engine::RocksEngine;
-pub use options::{InvalidOption, Options};
+pub use options::Options;
 pub use overlay::Overlay;
 pub use salvage::{Salvage, salvage_if_requested};
 

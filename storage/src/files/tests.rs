@@ -419,9 +419,9 @@ fn payloads_are_read_while_others_are_appended_and_removed() {
 #[test]
 fn validation_names_the_invalid_option() {
     let error = Options { segment_bytes: 1, ..test_options() }.validate().unwrap_err();
-    assert_eq!(error.field, "segment_bytes");
+    assert_eq!(error.key, "segments.segment_bytes");
     let error = Options { open_files_max: 0, ..test_options() }.validate().unwrap_err();
-    assert_eq!(error.field, "open_files_max");
+    assert_eq!(error.key, "segments.open_files_max");
     Options::default().validate().unwrap();
 }
 

@@ -3,60 +3,44 @@
 use std::net::IpAddr;
 use std::path::PathBuf;
 
-use documented::DocumentedFields;
 use kontiki_broker::access;
 use kontiki_broker::activity::history::BYTES_MIN;
 use reqwest::Url;
 use serde::{Deserialize, Deserializer, Serialize};
 
-/// Settings of the web console.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, DocumentedFields)]
-#[serde(deny_unknown_fields, default)]
-pub struct Options {
+kontiki_storage::settings! {
+    /// Settings of the web console.
+    pub struct Options;
+
     /// The console's features: "status" shows names, settings and statistics; "read" also shows the
     /// contents of messages, connections and users; "full" also makes changes. The user's
-    /// permissions apply in every mode. Default "auto": "full" with `access.enabled`, otherwise
-    /// "status".
-    pub mode: Mode,
+    /// permissions apply in every mode. Default "{default}": "full" with `access.enabled`,
+    /// otherwise "status".
+    mode: Mode = Mode::default();
     /// Further host names under which browsers may read messages and make changes, such as that of
     /// an ingress: a list, or "a.example,*.b.example". IP addresses, `localhost` and the node's
     /// advertised host names are always allowed. Other names are refused, to prevent DNS rebinding.
     #[serde(deserialize_with = "list")]
-    pub allowed_hosts: Vec<String>,
+    allowed_hosts: Vec<String> = Vec::new();
     /// Memory for the charts' 24 hours of rates, depths and lag, in bytes; at least 1 MiB, or 0 to
     /// record nothing. An idle queue needs about 350 bytes, and one that always changes 35 KiB. At
     /// the limit, deleted objects are dropped first, then idle ones, then those with low peaks.
-    pub history_bytes_max: usize,
+    history_bytes_max: usize = 32 << 20;
     /// The URL at which users open the console, such as `https://ops.example.com/kontiki/`. Its
     /// host is allowed, and a proxy need not remove its path. Required with `oidc_client_id`.
-    pub url: Option<String>,
+    url: Option<String> = None;
     /// The console's client id at the OpenID provider `access.token_issuer`. Setting it enables
     /// single sign-on. If it equals `access.token_audience`, the ID token identifies the user, and
     /// otherwise the access token. Default: none.
-    pub oidc_client_id: Option<String>,
+    oidc_client_id: Option<String> = None;
     /// File with the client's secret, read at startup. Default: none, for a public client.
-    pub oidc_client_secret_file: Option<PathBuf>,
+    oidc_client_secret_file: Option<PathBuf> = None;
     /// The scopes to request, separated by spaces. Some providers renew a login only with
-    /// `offline_access`. Default "openid profile email".
-    pub oidc_scopes: String,
+    /// `offline_access`. Default "{default}".
+    oidc_scopes: String = "openid profile email".to_owned();
     /// File with the CA certificates (PEM) that verify `access.token_issuer`, for logins and for
     /// fetching its keys. Default: those of the system.
-    pub oidc_authority_file: Option<PathBuf>,
-}
-
-impl Default for Options {
-    fn default() -> Self {
-        Self {
-            mode: Mode::default(),
-            allowed_hosts: Vec::new(),
-            history_bytes_max: 32 << 20,
-            url: None,
-            oidc_client_id: None,
-            oidc_client_secret_file: None,
-            oidc_scopes: "openid profile email".to_owned(),
-            oidc_authority_file: None,
-        }
-    }
+    oidc_authority_file: Option<PathBuf> = None;
 }
 
 /// The features that the console offers. Each mode after `Auto` includes the one before it.

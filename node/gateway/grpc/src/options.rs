@@ -1,89 +1,64 @@
 //! Limits and timeouts of the gRPC listener.
 
-use documented::DocumentedFields;
-use kontiki_gateway::options::{InvalidOption, check_ranges};
-use serde::{Deserialize, Serialize};
-
 use crate::metering::STREAM_BYTES;
 
-/// Settings of the gRPC listener for clients. Times are in milliseconds, sizes in bytes.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, DocumentedFields)]
-#[serde(deny_unknown_fields, default)]
-pub struct Options {
+kontiki_storage::settings! {
+    /// Settings of the gRPC listener for clients. Times are in milliseconds, sizes in bytes.
+    pub struct Options;
+
     /// Maximum size of a request that reads or writes records; a larger one fails with
     /// `OUT_OF_RANGE`. Must be slightly above the largest batch that a topic allows (64 MiB).
-    /// Decoding a request of many tiny records can take about 60 times its size in memory. 1 MiB
-    /// ..= 1 GiB; default 68 MiB.
-    pub message_bytes_max: usize,
-    /// Maximum size of an administrative request, such as one about topics or the cluster. 64 KiB
-    /// ..= 64 MiB; default 4 MiB.
-    pub admin_message_bytes_max: usize,
+    /// Decoding a request of many tiny records can take about 60 times its size in memory.
+    /// {min} ..= {max}; default {default}.
+    message_bytes_max: usize = 68 << 20, range 1 << 20..=1 << 30;
+    /// Maximum size of an administrative request, such as one about topics or the cluster.
+    /// {min} ..= {max}; default {default}.
+    admin_message_bytes_max: usize = 4 << 20, range 64 << 10..=64 << 20;
     /// Maximum number of in-flight requests on one produce, send or publish stream. At the limit,
-    /// the node stops reading the stream. 1 ..= 1,024; default 1,024.
-    pub stream_unanswered_max: usize,
+    /// the node stops reading the stream. {min} ..= {max}; default {default}.
+    stream_unanswered_max: usize = 1_024, range 1..=1_024;
     /// Maximum total number of partitions in the in-flight requests of one produce stream. At the
-    /// limit, the node stops reading the stream; one request is always allowed. At least 1; default
-    /// 16,384.
-    pub stream_unanswered_partitions_max: usize,
+    /// limit, the node stops reading the stream; one request is always allowed. At least {min};
+    /// default {default}.
+    stream_unanswered_partitions_max: usize = 16_384, range 1..=1 << 20;
     /// Maximum total number of messages in the in-flight requests of one send or publish stream. At
-    /// the limit, the node stops reading the stream; one request is always allowed. At least 1;
-    /// default 65,536.
-    pub stream_unanswered_messages_max: usize,
+    /// the limit, the node stops reading the stream; one request is always allowed. At least {min};
+    /// default {default}.
+    stream_unanswered_messages_max: usize = 65_536, range 1..=1 << 20;
     /// Maximum total size of the in-flight requests of one publish stream. At the limit, the node
-    /// stops reading the stream; one request is always allowed. 64 KiB ..= 1 GiB; default 16 MiB.
-    pub stream_unanswered_bytes_max: usize,
+    /// stops reading the stream; one request is always allowed. {min} ..= {max}; default {default}.
+    stream_unanswered_bytes_max: usize = 16 << 20, range 64 << 10..=1 << 30;
     /// Maximum number of concurrent calls on one connection; the client queues further calls. The
     /// value 4,096 is lowered to one call per 256 KiB of `broker.memory.client_bytes_max`, but not
-    /// below 256. At least 1; default 4,096.
-    pub streams_max: u32,
+    /// below 256. At least {min}; default {default}.
+    streams_max: u32 = STREAMS_DEFAULT, range 1..=(1 << 31) - 1;
     /// Maximum encoded size of a response or stream message, even if the request asks for more; the
     /// remainder is left for the next request. A larger record, batch or list entry is returned
     /// alone. The default matches the default limit of gRPC clients: raise it only after raising
-    /// the limit in all clients. 64 KiB ..= 1 GiB; default 4 MiB.
-    pub answer_bytes_max: usize,
+    /// the limit in all clients. {min} ..= {max}; default {default}.
+    answer_bytes_max: usize = 4 << 20, range 64 << 10..=1 << 30;
     /// Maximum number of bytes that are decompressed for one fetch response. At least one batch is
-    /// always decompressed; the rest is left for the next fetch. 1 MiB ..= 1 GiB; default 16 MiB.
-    pub decoded_bytes_max: usize,
-    /// Idle time after which the node pings a connection. At least 1,000; default 20,000.
-    pub keepalive_interval_ms: u64,
-    /// Time to wait for the response to a ping before closing the connection. At least 1,000;
-    /// default 10,000.
-    pub keepalive_timeout_ms: u64,
+    /// always decompressed; the rest is left for the next fetch. {min} ..= {max};
+    /// default {default}.
+    decoded_bytes_max: usize = 16 << 20, range 1 << 20..=1 << 30;
+    /// Idle time after which the node pings a connection. At least {min}; default {default}.
+    keepalive_interval_ms: u64 = 20_000, range 1_000..=3_600_000;
+    /// Time to wait for the response to a ping before closing the connection. At least {min};
+    /// default {default}.
+    keepalive_timeout_ms: u64 = 10_000, range 1_000..=3_600_000;
     /// HTTP/2 flow-control window of one stream: the bytes that a client may send before the node
-    /// reads them. Capped at 1/128 of `broker.memory.client_bytes_max`. 65,535 ..= 64 MiB; default
-    /// 1 MiB.
-    pub stream_window_bytes: u32,
+    /// reads them. Capped at 1/128 of `broker.memory.client_bytes_max`. {min} ..= {max};
+    /// default {default}.
+    stream_window_bytes: u32 = 1 << 20, range 65_535..=64 << 20;
     /// HTTP/2 flow-control window of one connection, shared by all its streams. A stream of writes
     /// that the node has paused occupies its own window of it. Capped at 1/64 of
-    /// `broker.memory.client_bytes_max`. 65,535 ..= 256 MiB; default 16 MiB.
-    pub connection_window_bytes: u32,
-    /// Maximum total size of the headers of one call. 4 KiB ..= 1 MiB; default 16 KiB.
-    pub header_bytes_max: u32,
-    /// Interval at which a health `Watch` call polls the node's status. 100 ..= 60,000; default
-    /// 1,000.
-    pub health_watch_ms: u64,
-}
-
-impl Default for Options {
-    fn default() -> Self {
-        Self {
-            message_bytes_max: 68 << 20,
-            admin_message_bytes_max: 4 << 20,
-            stream_unanswered_max: 1_024,
-            stream_unanswered_partitions_max: 16_384,
-            stream_unanswered_messages_max: 65_536,
-            stream_unanswered_bytes_max: 16 << 20,
-            streams_max: STREAMS_DEFAULT,
-            answer_bytes_max: 4 << 20,
-            decoded_bytes_max: 16 << 20,
-            keepalive_interval_ms: 20_000,
-            keepalive_timeout_ms: 10_000,
-            stream_window_bytes: 1 << 20,
-            connection_window_bytes: 16 << 20,
-            header_bytes_max: 16 << 10,
-            health_watch_ms: 1_000,
-        }
-    }
+    /// `broker.memory.client_bytes_max`. {min} ..= {max}; default {default}.
+    connection_window_bytes: u32 = 16 << 20, range 65_535..=256 << 20;
+    /// Maximum total size of the headers of one call. {min} ..= {max}; default {default}.
+    header_bytes_max: u32 = 16 << 10, range 4 << 10..=1 << 20;
+    /// Interval at which a health `Watch` call polls the node's status. {min} ..= {max};
+    /// default {default}.
+    health_watch_ms: u64 = 1_000, range 100..=60_000;
 }
 
 /// The initial window size defined by HTTP/2.
@@ -107,46 +82,6 @@ impl Options {
         };
         self.stream_window_bytes = capped(self.stream_window_bytes, 128);
         self.connection_window_bytes = capped(self.connection_window_bytes, 64);
-    }
-
-    /// Checks every setting against its documented range.
-    pub fn validate(&self) -> Result<(), InvalidOption> {
-        const KIB: u64 = 1 << 10;
-        const MIB: u64 = 1 << 20;
-        const HOUR_MS: u64 = 3_600_000;
-        let rows = [
-            ("message_bytes_max", self.message_bytes_max as u64, MIB, 1 << 30),
-            ("admin_message_bytes_max", self.admin_message_bytes_max as u64, 64 * KIB, 64 * MIB),
-            ("stream_unanswered_max", self.stream_unanswered_max as u64, 1, 1_024),
-            (
-                "stream_unanswered_partitions_max",
-                self.stream_unanswered_partitions_max as u64,
-                1,
-                1 << 20,
-            ),
-            (
-                "stream_unanswered_messages_max",
-                self.stream_unanswered_messages_max as u64,
-                1,
-                1 << 20,
-            ),
-            (
-                "stream_unanswered_bytes_max",
-                self.stream_unanswered_bytes_max as u64,
-                64 * KIB,
-                1 << 30,
-            ),
-            ("streams_max", self.streams_max.into(), 1, u64::from(u32::MAX >> 1)),
-            ("answer_bytes_max", self.answer_bytes_max as u64, 64 * KIB, 1 << 30),
-            ("decoded_bytes_max", self.decoded_bytes_max as u64, MIB, 1 << 30),
-            ("keepalive_interval_ms", self.keepalive_interval_ms, 1_000, HOUR_MS),
-            ("keepalive_timeout_ms", self.keepalive_timeout_ms, 1_000, HOUR_MS),
-            ("stream_window_bytes", self.stream_window_bytes.into(), 65_535, 64 * MIB),
-            ("connection_window_bytes", self.connection_window_bytes.into(), 65_535, 256 * MIB),
-            ("header_bytes_max", self.header_bytes_max.into(), 4 * KIB, MIB),
-            ("health_watch_ms", self.health_watch_ms, 100, 60_000),
-        ];
-        check_ranges("grpc", &rows)
     }
 }
 
@@ -180,15 +115,18 @@ mod tests {
 
     #[test]
     fn the_defaults_are_valid() {
-        assert_eq!(Options::default().validate(), Ok(()));
+        assert_eq!(Options::default().check_ranges("grpc"), Ok(()));
     }
 
     #[test]
     fn a_setting_out_of_range_is_named() {
         let options = Options { stream_unanswered_max: 1_025, ..Options::default() };
-        let error = options.validate().expect_err("the API allows at most 1,024");
+        let error = options.check_ranges("grpc").expect_err("the API allows at most 1,024");
         assert_eq!(error.to_string(), "grpc.stream_unanswered_max = 1025: must be 1 to 1024");
         let options = Options { stream_window_bytes: 1_000, ..Options::default() };
-        assert_eq!(options.validate().expect_err("too small").field, "stream_window_bytes");
+        assert_eq!(
+            options.check_ranges("grpc").expect_err("too small").key,
+            "grpc.stream_window_bytes"
+        );
     }
 }

@@ -1,34 +1,33 @@
 //! Settings of the SQS and SNS listeners.
 
-use documented::DocumentedFields;
 use kontiki_broker::access::policy::{ACCOUNT_DEFAULT, is_account};
-use kontiki_gateway::options::{InvalidOption, check_ranges};
+use kontiki_storage::settings::InvalidOption;
 use serde::{Deserialize, Serialize};
 
-/// Settings of the SQS and SNS listeners. Times are in milliseconds, sizes in bytes.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, DocumentedFields)]
-#[serde(deny_unknown_fields, default)]
-pub struct Options {
+kontiki_storage::settings! {
+    /// Settings of the SQS and SNS listeners. Times are in milliseconds, sizes in bytes.
+    pub struct Options;
+
     /// Request authentication. `sigv4`: requests must be signed with a user's access key. `off`:
-    /// signatures are not checked; not allowed with `access.enabled`. Default `auto`: `sigv4` if
-    /// `access.enabled` is true, otherwise `off`.
-    pub auth: Auth,
-    /// The region used in ARNs. Clients may sign for any region. Default `us-east-1`.
-    pub region: String,
+    /// signatures are not checked; not allowed with `access.enabled`. Default `{default}`: `sigv4`
+    /// if `access.enabled` is true, otherwise `off`.
+    auth: Auth = Auth::Auto;
+    /// The region used in ARNs. Clients may sign for any region. Default `{default}`.
+    region: String = "us-east-1".to_owned();
     /// The account ID used in queue URLs and ARNs: 12 digits, the same on every node. Default
-    /// `000000000000`.
-    pub account: String,
+    /// `{default}`.
+    account: String = ACCOUNT_DEFAULT.to_owned();
     /// Handling of queue attributes that SQS does not define: `refuse` rejects the request, as SQS
-    /// does; `ignore` skips the attribute. Default `refuse`.
-    pub unknown_attributes: UnknownAttributes,
+    /// does; `ignore` skips the attribute. Default `{default}`.
+    unknown_attributes: UnknownAttributes = UnknownAttributes::Refuse;
     /// Maximum size of a request body. Escaping can make a body several times larger than its
-    /// messages. 64 KiB ..= 64 MiB; default 8 MiB.
-    pub request_bytes_max: usize,
-    /// Timeout for receiving a request body. 1,000 ..= 600,000; default 30,000.
-    pub body_ms: u64,
-    /// Idle time after which a connection is closed; closing may take up to twice this time. 60,000
-    /// ..= 86,400,000; default 300,000.
-    pub idle_ms: u64,
+    /// messages. {min} ..= {max}; default {default}.
+    request_bytes_max: usize = 8 << 20, range 64 << 10..=64 << 20;
+    /// Timeout for receiving a request body. {min} ..= {max}; default {default}.
+    body_ms: u64 = 30_000, range 1_000..=600_000;
+    /// Idle time after which a connection is closed; closing may take up to twice this time.
+    /// {min} ..= {max}; default {default}.
+    idle_ms: u64 = 300_000, range 60_000..=86_400_000;
 }
 
 /// Whether requests must be signed.
@@ -53,33 +52,14 @@ pub enum UnknownAttributes {
     Ignore,
 }
 
-impl Default for Options {
-    fn default() -> Self {
-        Self {
-            auth: Auth::Auto,
-            region: "us-east-1".to_owned(),
-            account: ACCOUNT_DEFAULT.to_owned(),
-            unknown_attributes: UnknownAttributes::Refuse,
-            request_bytes_max: 8 << 20,
-            body_ms: 30_000,
-            idle_ms: 300_000,
-        }
-    }
-}
-
-fn invalid_text(field: &'static str, value: &str, expected: &str) -> InvalidOption {
-    InvalidOption { section: "sqs", field, value: format!("{value:?}"), expected: expected.into() }
+fn invalid_text(name: &str, value: &str, expected: &str) -> InvalidOption {
+    InvalidOption::new(&format!("sqs.{name}"), &format!("= {value:?}: must be {expected}"))
 }
 
 impl Options {
-    /// Checks every setting against its documented range.
+    /// Checks every setting.
     pub fn validate(&self) -> Result<(), InvalidOption> {
-        let rows = [
-            ("request_bytes_max", self.request_bytes_max as u64, 64 << 10, 64 << 20),
-            ("body_ms", self.body_ms, 1_000, 600_000),
-            ("idle_ms", self.idle_ms, 60_000, 86_400_000),
-        ];
-        check_ranges("sqs", &rows)?;
+        self.check_ranges("sqs")?;
         let is_region_byte = |byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-');
         if !(1..=32).contains(&self.region.len()) || !self.region.bytes().all(is_region_byte) {
             let expected = "1 to 32 characters of a-z 0-9 -";
@@ -115,6 +95,6 @@ mod tests {
         let error = options.validate().unwrap_err();
         assert_eq!(error.to_string(), "sqs.account = \"1\": must be 12 digits");
         assert_eq!(options.validate_with_access(false), Ok(()));
-        assert_eq!(options.validate_with_access(true).unwrap_err().field, "auth");
+        assert_eq!(options.validate_with_access(true).unwrap_err().key, "sqs.auth");
     }
 }

@@ -2,31 +2,31 @@
 
 use std::path::PathBuf;
 
-use documented::DocumentedFields;
 use serde::{Deserialize, Serialize};
 
-/// TLS settings. Without a certificate, all traffic is plain text. The files are in PEM format and
-/// are reloaded when they change.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, DocumentedFields)]
-#[serde(deny_unknown_fields, default)]
-pub struct TlsOptions {
+kontiki_storage::settings! {
+    /// TLS settings. Without a certificate, all traffic is plain text. The files are in PEM format
+    /// and are reloaded when they change.
+    pub struct TlsOptions;
+
     /// This node's certificate, followed by any intermediate certificates. It is presented to
     /// clients, on the HTTP endpoints and to other nodes.
-    pub certificate_file: Option<PathBuf>,
+    certificate_file: Option<PathBuf> = None;
     /// The private key of the certificate.
-    pub key_file: Option<PathBuf>,
+    key_file: Option<PathBuf> = None;
     /// The certificate authorities that are trusted for the certificates of other nodes and of
     /// clients. Default: the system's authorities, and no client certificate authentication.
-    pub authority_file: Option<PathBuf>,
+    authority_file: Option<PathBuf> = None;
     /// Names that identify node certificates, exact or with a wildcard as in `*.example.com`. The
     /// peer port rejects a certificate that has none of them. Default: the names in this node's
     /// certificate.
-    pub node_names: Vec<String>,
+    node_names: Vec<String> = Vec::new();
     /// The field of a client certificate that is the user name: `common_name`, or `uri` for the
-    /// first URI among its alternative names, such as a SPIFFE ID. Default `common_name`.
-    pub client_name: ClientName,
-    /// Policy for plain-text connections, used while migrating a cluster to TLS. Default `refused`.
-    pub plain_text: PlainText,
+    /// first URI among its alternative names, such as a SPIFFE ID. Default `{default}`.
+    client_name: ClientName = ClientName::default();
+    /// Policy for plain-text connections, used while migrating a cluster to TLS. Default
+    /// `{default}`.
+    plain_text: PlainText = PlainText::default();
 }
 
 /// The field of a client certificate that is the user name.

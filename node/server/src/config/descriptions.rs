@@ -1,7 +1,8 @@
-//! Descriptions of the settings, derived from the doc comments of the `Options` structs.
+//! Descriptions of the settings, derived from their `settings!` tables.
 
-use documented::DocumentedFields;
 use kontiki_broker::access::IssuerOptions;
+use kontiki_storage::settings::{Setting, Settings, quantity, to_u64};
+use toml::{Table, Value};
 
 use super::{Config, ListenOptions};
 
@@ -10,8 +11,9 @@ use super::{Config, ListenOptions};
 pub struct Section {
     /// Full name, such as `raft.compaction`.
     pub name: &'static str,
-    fields: &'static [&'static str],
-    descriptions: &'static [&'static str],
+    /// The settings in declaration order, including nested sections.
+    pub settings: &'static [Setting],
+    defaults: fn() -> Table,
 }
 
 /// The section at a path of [`Config`]. The path determines its struct.
@@ -64,16 +66,32 @@ pub const SECTIONS: &[Section] = &[
 ];
 
 impl Section {
-    const fn of<T: DocumentedFields>(name: &'static str) -> Self {
-        Self { name, fields: T::FIELD_NAMES, descriptions: T::FIELD_DOCS }
+    const fn of<T: Settings>(name: &'static str) -> Self {
+        Self { name, settings: T::ALL, defaults: defaults::<T> }
     }
 
-    const fn at<T: DocumentedFields>(name: &'static str, _path: fn(&Config) -> &T) -> Self {
+    const fn at<T: Settings>(name: &'static str, _path: fn(&Config) -> &T) -> Self {
         Self::of::<T>(name)
     }
 
-    /// Returns each field's name and description in declaration order, including nested sections.
-    pub fn settings(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
-        self.fields.iter().copied().zip(self.descriptions.iter().copied())
+    /// Returns the description of one of the settings, with its range and default filled in.
+    pub fn describe(&self, setting: &Setting) -> String {
+        let name = setting.name;
+        let mut text = setting.description.to_owned();
+        if let Some(range) = &setting.range {
+            text = text.replace("{min}", &quantity(name, *range.start()));
+            text = text.replace("{max}", &quantity(name, *range.end()));
+        }
+        let default = match (self.defaults)().remove(name) {
+            Some(Value::Integer(number)) => quantity(name, to_u64(number)),
+            Some(Value::String(string)) => string,
+            Some(value) => value.to_string(),
+            None => return text,
+        };
+        text.replace("{default}", &default)
     }
+}
+
+fn defaults<T: Settings>() -> Table {
+    Table::try_from(T::default()).expect("the configuration serializes to TOML")
 }

@@ -3,14 +3,14 @@
 use std::net::IpAddr;
 
 use super::node::split;
-use super::{Config, GATEWAYS, InvalidSetting};
+use super::{Config, GATEWAYS, InvalidOption};
 
 impl Config {
     /// Checks that every listener that other machines can reach requires authentication and TLS.
     ///
     /// # Errors
     /// Returns the first unprotected address, with a remedy.
-    pub fn check_exposure(&self) -> Result<(), InvalidSetting> {
+    pub fn check_exposure(&self) -> Result<(), InvalidOption> {
         let node = &self.node;
         let no_tls = (!self.tls.is_required()).then_some(
             "traffic would be unencrypted: set tls.certificate_file and tls.plain_text = \
@@ -43,7 +43,7 @@ impl Config {
                      give full access to anyone who can reach this address",
                     reasons.join("; ")
                 );
-                return Err(InvalidSetting { key, text });
+                return Err(InvalidOption { key, text });
             }
         }
         Ok(())

@@ -8,7 +8,7 @@ use serde::Deserialize;
 use toml::de::DeTable;
 use toml::{Table, Value};
 
-use super::{Config, ConfigError, InvalidSetting, deleted};
+use super::{Config, ConfigError, InvalidOption, deleted};
 
 /// Prefix of the environment variables. Two underscores separate the parts of a key, as in
 /// `KONTIKI_RAFT__HEARTBEAT_MS`.
@@ -175,7 +175,7 @@ pub fn load(layers: &[Layer]) -> Result<Config, ConfigError> {
 }
 
 /// Converts a validation error into a [`ConfigError`] that names the source of the value.
-pub fn with_origin(layers: &[Layer], invalid: InvalidSetting) -> ConfigError {
+pub fn with_origin(layers: &[Layer], invalid: InvalidOption) -> ConfigError {
     let origin = layers.iter().rev().find(|layer| layer.sets(&invalid.key));
     ConfigError::Invalid { text: invalid.text, origin: origin.map(|layer| layer.origin.clone()) }
 }

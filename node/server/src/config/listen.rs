@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use documented::DocumentedFields;
 use kontiki_gateway::tls::{ListenerKind, TlsOptions};
 use serde::{Deserialize, Serialize};
 
@@ -14,27 +13,28 @@ const LISTENERS_MAX: usize = 16;
 /// Names of the built-in listeners.
 const RESERVED_NAMES: [&str; 3] = ["client", "peer", "http"];
 
-/// An additional client listener, for example for clients outside a private network that reach the
-/// nodes under other host names. The limits in `[server.client]` apply to each listener separately.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, DocumentedFields)]
-#[serde(deny_unknown_fields, default)]
-pub struct ListenOptions {
+kontiki_storage::settings! {
+    /// An additional client listener, for example for clients outside a private network that reach
+    /// the nodes under other host names. The limits in `[server.client]` apply to each listener
+    /// separately.
+    pub struct ListenOptions;
+
     /// Protocol of the listener: `grpc`, `kafka`, `sqs`, `amqp`, `management`, `kurrentdb` or
-    /// `registry`. Default `grpc`.
-    pub protocol: ListenProtocol,
+    /// `registry`. Default `{default}`.
+    protocol: ListenProtocol = ListenProtocol::default();
     /// Listen address, `host:port`.
-    pub address: String,
+    address: String = String::new();
     /// The address, `host:port`, that this node advertises for this listener (gRPC, Kafka and
     /// KurrentDB only). Clients get it when they connect to the listener of the same name on any
     /// node. A node that lacks this listener advertises its `node.client_advertise` or
     /// `node.kafka_advertise`.
     /// Default: `address`, with a wildcard host (0.0.0.0) replaced by the host of the peer address.
-    pub advertise: Option<String>,
+    advertise: Option<String> = None;
     /// Certificate that this listener presents instead of `tls.certificate_file`, for example one
     /// for the node's public host name.
-    pub certificate_file: Option<PathBuf>,
+    certificate_file: Option<PathBuf> = None;
     /// Private key for `certificate_file`.
-    pub key_file: Option<PathBuf>,
+    key_file: Option<PathBuf> = None;
 }
 
 /// The protocol of a client listener.

@@ -5,88 +5,61 @@ use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
 
-use documented::DocumentedFields;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// Identity and addresses of this node, and addresses of its peers.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, DocumentedFields)]
-#[serde(deny_unknown_fields, default)]
-pub struct NodeOptions {
+kontiki_storage::settings! {
+    /// Identity and addresses of this node, and addresses of its peers.
+    pub struct NodeOptions;
+
     /// Node id, unique in the cluster, at least 1. 0 means not set; the server then fails to start.
-    pub id: u32,
+    id: u32 = 0;
     /// Data directory. Only one process can use it at a time.
-    pub data_dir: PathBuf,
-    /// Listen address for gRPC clients, `host:port`. Default 127.0.0.1:9640.
-    pub client_listen: String,
+    data_dir: PathBuf = PathBuf::from("/var/lib/kontiki");
+    /// Listen address for gRPC clients, `host:port`. Default {default}.
+    client_listen: String = "127.0.0.1:9640".to_owned();
     /// Listen address for Kafka clients, `host:port`, or `off`. Default: port 9092 on the host of
     /// `client_listen`. If a default port is in use, the node starts without that listener.
-    pub kafka_listen: Option<String>,
+    kafka_listen: Option<String> = None;
     /// Listen address for SQS and SNS clients, like `kafka_listen`. Default: port 9324.
-    pub sqs_listen: Option<String>,
+    sqs_listen: Option<String> = None;
     /// Listen address for AMQP clients, like `kafka_listen`. Default: port 5672, or 5671 if TLS is
     /// required.
-    pub amqp_listen: Option<String>,
+    amqp_listen: Option<String> = None;
     /// Listen address for the RabbitMQ management API, like `kafka_listen`. Default: port 15672.
-    pub management_listen: Option<String>,
+    management_listen: Option<String> = None;
     /// Listen address for KurrentDB clients, like `kafka_listen`. Default: port 2113.
-    pub kurrentdb_listen: Option<String>,
+    kurrentdb_listen: Option<String> = None;
     /// Listen address for schema registry clients, like `kafka_listen`. Default: port 8081.
-    pub registry_listen: Option<String>,
-    /// Listen address for other nodes, `host:port`. Default 127.0.0.1:9641.
-    pub peer_listen: String,
-    /// Listen address for the web console, `/metrics`, `/livez` and `/readyz`, `host:port`. Default
-    /// 127.0.0.1:9642.
-    pub http_listen: String,
+    registry_listen: Option<String> = None;
+    /// Listen address for other nodes, `host:port`. Default {default}.
+    peer_listen: String = "127.0.0.1:9641".to_owned();
+    /// Listen address for the web console, `/metrics`, `/livez` and `/readyz`, `host:port`.
+    /// Default {default}.
+    http_listen: String = "127.0.0.1:9642".to_owned();
     /// Address advertised to gRPC clients, `host:port`. Default: `client_listen`; if that is a
     /// wildcard (0.0.0.0), the host of the peer address with the port of `client_listen`.
-    pub client_advertise: Option<String>,
+    client_advertise: Option<String> = None;
     /// Address advertised to Kafka clients, `host:port`. All nodes may share one address, such as a
     /// load balancer's, because any node can serve any request. Default: `kafka_listen`; if that is
     /// a wildcard (0.0.0.0), its port on the host of `client_advertise` or of the peer address.
-    pub kafka_advertise: Option<String>,
+    kafka_advertise: Option<String> = None;
     /// Address advertised to KurrentDB clients, `host:port`. Default: derived from
     /// `kurrentdb_listen`, like `kafka_advertise`.
-    pub kurrentdb_advertise: Option<String>,
+    kurrentdb_advertise: Option<String> = None;
     /// Address advertised to other nodes, `host:port`. Default: this node's entry in
     /// `initial_members`, otherwise `peer_listen`.
-    pub peer_advertise: Option<String>,
+    peer_advertise: Option<String> = None;
     /// The nodes that bootstrap the cluster, including this one. Must be identical on all of them.
     /// Either `"1=host:port,2=host:port"` or a table that maps node ids to peer addresses.
-    pub initial_members: Members,
+    initial_members: Members = Members::default();
     /// Peer addresses of nodes of an existing cluster to join; an alternative to `initial_members`.
     /// Either a list or `"host:port,host:port"`.
     #[serde(deserialize_with = "list")]
-    pub join: Vec<String>,
+    join: Vec<String> = Vec::new();
     /// Rack or zone of this node. The replicas of a shard are spread across racks.
-    pub rack: Option<String>,
+    rack: Option<String> = None;
     /// Free-form key-value labels, shown in the node's description.
-    pub labels: BTreeMap<String, String>,
-}
-
-impl Default for NodeOptions {
-    fn default() -> Self {
-        Self {
-            id: 0,
-            data_dir: PathBuf::from("/var/lib/kontiki"),
-            client_listen: "127.0.0.1:9640".to_owned(),
-            kafka_listen: None,
-            sqs_listen: None,
-            amqp_listen: None,
-            management_listen: None,
-            kurrentdb_listen: None,
-            registry_listen: None,
-            peer_listen: "127.0.0.1:9641".to_owned(),
-            http_listen: "127.0.0.1:9642".to_owned(),
-            client_advertise: None,
-            kafka_advertise: None,
-            kurrentdb_advertise: None,
-            peer_advertise: None,
-            initial_members: Members::default(),
-            join: Vec::new(),
-            rack: None,
-            labels: BTreeMap::new(),
-        }
-    }
+    labels: BTreeMap<String, String> = BTreeMap::new();
 }
 
 /// The key of an invalid setting, and the error message.

@@ -7,6 +7,9 @@ use toml::{Table, Value};
 use super::Config;
 use super::descriptions::{SECTIONS, Section};
 
+/// The longest line of a description, in characters.
+const DESCRIPTION_WIDTH: usize = 92;
+
 /// Returns the configuration without the secrets in its URLs. All other secrets are in files.
 pub fn masked(config: &Config) -> Config {
     let mut value = Value::try_from(config).expect("the configuration serializes to TOML");
@@ -65,12 +68,13 @@ fn print_section(text: &mut String, section: &Section, name: &str, values: Optio
         let name = format!("{}.{name}", section.name);
         SECTIONS.iter().any(|other| other.name.trim_end_matches(".NAME") == name)
     };
-    if section.settings().all(|(key, _)| is_section(key)) {
+    if section.settings.iter().all(|setting| is_section(setting.name)) {
         return;
     }
     write!(text, "\n[{name}]\n").expect("writing to a String cannot fail");
-    for (key, description) in section.settings().filter(|(key, _)| !is_section(key)) {
-        for line in description.lines() {
+    for setting in section.settings.iter().filter(|setting| !is_section(setting.name)) {
+        let key = setting.name;
+        for line in wrap(&section.describe(setting)) {
             writeln!(text, "# {line}").expect("writing to a String cannot fail");
         }
         match values.and_then(|values| values.get(key)) {
@@ -79,4 +83,19 @@ fn print_section(text: &mut String, section: &Section, name: &str, values: Optio
         }
         .expect("writing to a String cannot fail");
     }
+}
+
+/// Splits a description into lines between its words.
+fn wrap(description: &str) -> Vec<String> {
+    let mut lines: Vec<String> = Vec::new();
+    for word in description.split_whitespace() {
+        match lines.last_mut() {
+            Some(line) if line.len() + 1 + word.len() <= DESCRIPTION_WIDTH => {
+                line.push(' ');
+                line.push_str(word);
+            }
+            Some(_) | None => lines.push(word.to_owned()),
+        }
+    }
+    lines
 }

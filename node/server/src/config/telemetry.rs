@@ -1,44 +1,30 @@
 //! `[telemetry]`: logging and tracing.
 
-use documented::DocumentedFields;
+use kontiki_storage::settings::InvalidOption;
 use serde::{Deserialize, Serialize};
 
-/// Logging and tracing settings.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, DocumentedFields)]
-#[serde(deny_unknown_fields, default)]
-pub struct TelemetryOptions {
+kontiki_storage::settings! {
+    /// Logging and tracing settings.
+    pub struct TelemetryOptions;
+
     /// Log format: `json` (one object per line), `pretty` (human-readable), or `auto` (pretty if
-    /// standard error is a terminal, otherwise json). Default auto.
-    pub log_format: LogFormat,
+    /// standard error is a terminal, otherwise json). Default {default}.
+    log_format: LogFormat = LogFormat::Auto;
     /// Log filter: a level, or levels by module, such as `info,kontiki_raft=debug`. Default
-    /// `info,openraft=error,openraft::raft=off`, which omits openraft errors that are already
-    /// returned to the caller.
-    pub log_filter: String,
+    /// `{default}`, which omits openraft errors that are already returned to the caller.
+    log_filter: String = "info,openraft=error,openraft::raft=off".to_owned();
     /// OTLP/gRPC endpoint for traces, such as `http://127.0.0.1:4317`. If unset, traces are
     /// exported only if a variable such as `OTEL_EXPORTER_OTLP_ENDPOINT` requests it.
-    pub otlp_endpoint: Option<String>,
+    otlp_endpoint: Option<String> = None;
     /// Fraction of requests to trace when the caller has made no sampling decision. 0.0 ..= 1.0;
-    /// default 0.01. With that value, `OTEL_TRACES_SAMPLER` applies if it is set.
-    pub otlp_sampling_ratio: f64,
-    /// Timeout for exporting spans to the collector. 100 ..= 60,000; default 5,000. With that
+    /// default {default}. With that value, `OTEL_TRACES_SAMPLER` applies if it is set.
+    otlp_sampling_ratio: f64 = 0.01;
+    /// Timeout for exporting spans to the collector. {min} ..= {max}; default {default}. With that
     /// value, `OTEL_EXPORTER_OTLP_TIMEOUT` applies if it is set.
-    pub otlp_timeout_ms: u64,
-    /// Maximum spans queued for export; additional spans are dropped. 64 ..= 1,048,576; default
-    /// 4,096. With that value, `OTEL_BSP_MAX_QUEUE_SIZE` applies if it is set.
-    pub otlp_queue_max: usize,
-}
-
-impl Default for TelemetryOptions {
-    fn default() -> Self {
-        Self {
-            log_format: LogFormat::Auto,
-            log_filter: "info,openraft=error,openraft::raft=off".to_owned(),
-            otlp_endpoint: None,
-            otlp_sampling_ratio: 0.01,
-            otlp_timeout_ms: 5_000,
-            otlp_queue_max: 4_096,
-        }
-    }
+    otlp_timeout_ms: u64 = 5_000, range 100..=60_000;
+    /// Maximum spans queued for export; additional spans are dropped. {min} ..= {max};
+    /// default {default}. With that value, `OTEL_BSP_MAX_QUEUE_SIZE` applies if it is set.
+    otlp_queue_max: usize = 4_096, range 64..=1 << 20;
 }
 
 /// The format of log lines.
@@ -55,11 +41,10 @@ pub enum LogFormat {
 
 impl TelemetryOptions {
     /// Validates all settings.
-    ///
-    /// # Errors
-    /// Returns the key and error message of the first invalid setting.
-    pub fn validate(&self) -> Result<(), (String, String)> {
-        let invalid = |key: &str, reason: String| Err((key.to_owned(), reason));
+    pub fn validate(&self) -> Result<(), InvalidOption> {
+        let invalid = |name: &str, reason: String| {
+            Err(InvalidOption::new(&format!("telemetry.{name}"), &reason))
+        };
         if let Err(error) = crate::config::log_filter::filter(&self.log_filter) {
             return invalid("log_filter", format!("= {:?}: {error}", self.log_filter));
         }
@@ -74,12 +59,6 @@ impl TelemetryOptions {
         if !(0.0..=1.0).contains(&ratio) {
             return invalid("otlp_sampling_ratio", format!("= {ratio}: must be 0.0 to 1.0"));
         }
-        crate::config::server::in_range(
-            "",
-            &[
-                ("otlp_timeout_ms", self.otlp_timeout_ms, 100, 60_000),
-                ("otlp_queue_max", self.otlp_queue_max as u64, 64, 1 << 20),
-            ],
-        )
+        Ok(self.check_ranges("telemetry")?)
     }
 }

@@ -231,7 +231,8 @@ fn the_printed_configuration_is_complete_documented_and_loadable() {
     each_setting("", &table, &mut |section, name| {
         let known = SECTIONS.iter().find(|known| known.name == section);
         let known = known.unwrap_or_else(|| panic!("[{section}] is not in SECTIONS"));
-        let is_described = known.settings().any(|(key, text)| key == name && !text.is_empty());
+        let is_described =
+            known.settings.iter().any(|it| it.name == name && !it.description.is_empty());
         assert!(is_described, "{section}.{name} has no description");
         found += 1;
     });
@@ -240,6 +241,27 @@ fn the_printed_configuration_is_complete_documented_and_loadable() {
         assert!(text.lines().any(|printed| printed == line), "{line}");
     }
     assert!(text.contains("\n# rack =\n"), "unset settings are printed too: {text}");
+    for placeholder in ["{min}", "{max}", "{default}"] {
+        assert!(!text.contains(placeholder), "a setting has no value for {placeholder}: {text}");
+    }
+    assert!(text.contains(" of one call. 4 KiB ..= 1 MiB; default 16 KiB.\n"), "{text}");
+    assert!(text.contains(" per connection. 1 ..= 65,535; default 2,047.\n"), "{text}");
+}
+
+#[test]
+fn every_declared_range_is_checked() {
+    for section in SECTIONS {
+        for setting in section.settings {
+            let Some(range) = &setting.range else { continue };
+            let outside = range.start().checked_sub(1).unwrap_or(range.end().saturating_add(1));
+            // TOML has no larger integers.
+            let Ok(outside) = i64::try_from(outside) else { continue };
+            let key = format!("{}.{}", section.name, setting.name);
+            let layer = Layer::setting("--set", &key, &outside.to_string()).unwrap();
+            let text = load(&[layer]).expect_err(&key).to_string();
+            assert!(text.starts_with(&format!("{key} ")), "{text}");
+        }
+    }
 }
 
 #[test]

@@ -3,88 +3,63 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use documented::DocumentedFields;
-use kontiki_shards::InvalidOption;
+use kontiki_storage::settings::{OutOfRange, check_ranges};
 use serde::{Deserialize, Serialize};
 
-/// Authentication, auditing and default quotas. Users, roles and rules are stored in the cluster;
-/// manage them with `kontiki user`, `kontiki role` and `kontiki rule`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, DocumentedFields)]
-#[serde(deny_unknown_fields, default)]
-pub struct Options {
+kontiki_storage::settings! {
+    /// Authentication, auditing and default quotas. Users, roles and rules are stored in the
+    /// cluster; manage them with `kontiki user`, `kontiki role` and `kontiki rule`.
+    pub struct Options;
+
     /// Whether clients must authenticate and are authorized by rules. Must be the same on every
-    /// node. Default false.
-    pub enabled: bool,
+    /// node. Default {default}.
+    enabled: bool = false;
     /// File with one administrator per line, as `name:password`; a line that starts with `#` is a
     /// comment. These administrators have all permissions, even if the cluster has no users yet or
     /// is unavailable. Reloaded when it changes.
-    pub administrator_file: Option<PathBuf>,
+    administrator_file: Option<PathBuf> = None;
     /// File with one bearer token per line, of at least 8 bytes. Each allows scraping `/metrics`
     /// and nothing else, even if the cluster is unavailable. Reloaded when it changes.
-    pub metrics_token_file: Option<PathBuf>,
+    metrics_token_file: Option<PathBuf> = None;
     /// File with a secret of at least 16 bytes, shared by all nodes of the cluster. Peers without
     /// it are rejected. Required if nodes have no certificates.
-    pub peer_secret_file: Option<PathBuf>,
+    peer_secret_file: Option<PathBuf> = None;
     /// File with the public keys (JWKS, RFC 7517) that verify bearer tokens. Reloaded when it
     /// changes. If it is set, no other key is trusted. Default: fetch the keys of `token_issuer`.
-    pub jwks_file: Option<PathBuf>,
+    jwks_file: Option<PathBuf> = None;
     /// Expected audience of tokens (the `aud` claim), or a list of audiences. Required to accept
     /// tokens.
-    pub token_audience: Option<Audiences>,
+    token_audience: Option<Audiences> = None;
     /// Expected issuer of tokens (the `iss` claim). Without `jwks_file`, it is the https URL of an
     /// OpenID provider, whose keys the node fetches. Default: any issuer with a key in `jwks_file`.
-    pub token_issuer: Option<String>,
+    token_issuer: Option<String> = None;
     /// URL of an HTTP proxy for the requests to `token_issuer`. Default: connect directly.
-    pub token_proxy: Option<String>,
+    token_proxy: Option<String> = None;
     /// The token claim that contains the user name. Dots separate nested claims, as in
-    /// `kubernetes.io.serviceaccount.name`. An `email` must be verified. Default `sub`.
-    pub token_name_claim: String,
+    /// `kubernetes.io.serviceaccount.name`. An `email` must be verified. Default `{default}`.
+    token_name_claim: String = "sub".to_owned();
     /// The token claim that lists the user's roles. Roles that do not exist in the cluster are
-    /// ignored. Dots separate nested claims, as in `realm_access.roles`. Default `roles`.
-    pub token_roles_claim: String,
+    /// ignored. Dots separate nested claims, as in `realm_access.roles`. Default `{default}`.
+    token_roles_claim: String = "roles".to_owned();
     /// Further claims that list roles, such as `groups`. The user has the roles of all of them and
     /// of `token_roles_claim`. Default: none.
-    pub token_additional_roles_claims: Vec<String>,
+    token_additional_roles_claims: Vec<String> = Vec::new();
     /// Further issuers of tokens, by the name that prefixes their users and roles.
-    pub issuers: BTreeMap<String, IssuerOptions>,
+    issuers: BTreeMap<String, IssuerOptions> = BTreeMap::new();
     /// File for the audit log, one JSON object per line. Default: audit events go to the node's
     /// log.
-    pub audit_file: Option<PathBuf>,
-    /// PBKDF2 iterations for hashing new passwords. 4,096 ..= 1,000,000; default 15,000.
-    pub password_iterations: u32,
-    /// Maximum connections per user to this node. 0: unlimited. Default 0. A user's own quota
-    /// overrides this setting.
-    pub connections_max: u32,
+    audit_file: Option<PathBuf> = None;
+    /// PBKDF2 iterations for hashing new passwords. {min} ..= {max}; default {default}.
+    password_iterations: u32 = 15_000, range 4_096..=1_000_000;
+    /// Maximum connections per user to this node. 0: unlimited. Default {default}. A user's own
+    /// quota overrides this setting.
+    connections_max: u32 = 0;
     /// Maximum requests per second per user. Excess requests are rejected with a retry delay. 0:
-    /// unlimited. Default 0.
-    pub requests_per_s_max: u32,
+    /// unlimited. Default {default}.
+    requests_per_s_max: u32 = 0;
     /// Maximum bytes per second per user, sent and received combined. Above it, the user's
-    /// connections are throttled. 0: unlimited; otherwise at least 65,536. Default 0.
-    pub bytes_per_s_max: u64,
-}
-
-impl Default for Options {
-    fn default() -> Self {
-        Self {
-            enabled: false,
-            administrator_file: None,
-            metrics_token_file: None,
-            peer_secret_file: None,
-            jwks_file: None,
-            token_audience: None,
-            token_issuer: None,
-            token_proxy: None,
-            token_name_claim: "sub".to_owned(),
-            token_roles_claim: "roles".to_owned(),
-            token_additional_roles_claims: Vec::new(),
-            issuers: BTreeMap::new(),
-            audit_file: None,
-            password_iterations: 15_000,
-            connections_max: 0,
-            requests_per_s_max: 0,
-            bytes_per_s_max: 0,
-        }
-    }
+    /// connections are throttled. 0: unlimited; otherwise at least 65,536. Default {default}.
+    bytes_per_s_max: u64 = 0;
 }
 
 /// The audiences of which a token must have one.
@@ -113,31 +88,31 @@ impl From<&str> for Audiences {
     }
 }
 
-/// An issuer of tokens.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, DocumentedFields)]
-#[serde(deny_unknown_fields, default)]
-pub struct IssuerOptions {
+kontiki_storage::settings! {
+    /// An issuer of tokens.
+    pub struct IssuerOptions;
+
     /// The `iss` claim of a further issuer's tokens. Its users and roles get the prefix `NAME:`.
     /// Required.
-    pub issuer: Option<String>,
+    issuer: Option<String> = None;
     /// Expected audience of its tokens (the `aud` claim), or a list of audiences. Required.
-    pub audience: Option<Audiences>,
+    audience: Option<Audiences> = None;
     /// The claim that contains the user name. Default `sub`.
-    pub name_claim: Option<String>,
+    name_claim: Option<String> = None;
     /// The claims that list the user's roles. Default: none.
-    pub roles_claims: Vec<String>,
+    roles_claims: Vec<String> = Vec::new();
     /// File with the issuer's public keys (JWKS). Reloaded when it changes. Default: fetch them.
-    pub jwks_file: Option<PathBuf>,
+    jwks_file: Option<PathBuf> = None;
     /// The https URL of the issuer's public keys. Default: the one in its OpenID configuration.
-    pub jwks_uri: Option<String>,
+    jwks_uri: Option<String> = None;
     /// File with the CA certificates (PEM) that verify the issuer's server, read at startup.
     /// Default: those of the system.
-    pub authority_file: Option<PathBuf>,
+    authority_file: Option<PathBuf> = None;
     /// File with a bearer token that authorizes the requests for keys, as Kubernetes requires. Read
     /// for each request. Default: none.
-    pub bearer_token_file: Option<PathBuf>,
+    bearer_token_file: Option<PathBuf> = None;
     /// URL of an HTTP proxy for the requests to the issuer. Default: connect directly.
-    pub proxy: Option<String>,
+    proxy: Option<String> = None;
 }
 
 impl IssuerOptions {
@@ -202,18 +177,11 @@ impl Options {
     }
 
     /// Checks every setting against its documented range.
-    pub fn validate(&self) -> Result<(), InvalidOption> {
-        let bytes = self.bytes_per_s_max;
-        let bytes = if bytes == 0 { BYTES_PER_S_MIN } else { bytes };
-        let rows = [
-            ("password_iterations", self.password_iterations.into(), 4_096, 1_000_000),
-            ("bytes_per_s_max", bytes, BYTES_PER_S_MIN, u64::MAX),
-        ];
-        for (field, value, low, high) in rows {
-            if !(low..=high).contains(&value) {
-                return Err(InvalidOption { field, value, low, high });
-            }
+    pub fn validate(&self) -> Result<(), OutOfRange> {
+        self.check_ranges("access")?;
+        match self.bytes_per_s_max {
+            0 => Ok(()),
+            max => check_ranges("access", &[("bytes_per_s_max", max, BYTES_PER_S_MIN..=u64::MAX)]),
         }
-        Ok(())
     }
 }

@@ -51,13 +51,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use documented::DocumentedFields;
 use futures_util::future::BoxFuture;
 use kontiki_raft::{Dialer, RaftNode};
 use kontiki_state::catalog::{Catalog, Command, DiskId, NodeSpec, Reply};
 use kontiki_storage::Engine;
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
-use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
@@ -74,87 +72,49 @@ pub use self::identity::{Identity, IdentityError};
 pub(crate) use self::member_state::MemberState;
 use kontiki_shards::{Code, Error, Kind, Node, ProposeOptions};
 
-/// Cluster membership settings.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, DocumentedFields)]
-#[serde(deny_unknown_fields, default)]
-pub struct Options {
+kontiki_storage::settings! {
+    /// Cluster membership settings.
+    pub struct Options;
+
     /// Number of data shards in a new cluster. After bootstrap it has no effect: use `kontiki
-    /// cluster add-shards`. 1 ..= 4,096; default 4.
-    pub shards: u32,
-    /// Number of replicas of each shard. 1 ..= 9; default 3.
-    pub replication_factor: u32,
-    /// Interval at which a node reconciles its replicas with the catalog. At least 50; default
-    /// 1,000.
-    pub check_ms: u64,
-    /// Timeout of a control request to another node. At least 100; default 3,000.
-    pub call_timeout_ms: u64,
+    /// cluster add-shards`. {min} ..= {max}; default {default}.
+    shards: u32 = 4, range 1..=4_096;
+    /// Number of replicas of each shard. {min} ..= {max}; default {default}.
+    replication_factor: u32 = 3, range 1..=9;
+    /// Interval at which a node reconciles its replicas with the catalog. At least {min};
+    /// default {default}.
+    check_ms: u64 = 1_000, range 50..=u64::MAX;
+    /// Timeout of a control request to another node. At least {min}; default {default}.
+    call_timeout_ms: u64 = 3_000, range 100..=u64::MAX;
     /// Time for which a node must have been reachable and fit before leaderships are transferred
-    /// back to it. A slow node is fit again after the same time without delays. Default 10,000.
-    pub leader_return_ms: u64,
+    /// back to it. A slow node is fit again after the same time without delays. Default {default}.
+    leader_return_ms: u64 = 10_000;
     /// Minimum time for which a node leads a shard before it transfers the leadership back to the
-    /// preferred node, so that a manual transfer is not undone at once. Default 60,000.
-    pub leader_keep_ms: u64,
-    /// Maximum number of leadership transfers that a node starts in one balancing round. At least
-    /// 1; default 4.
-    pub leader_moves_max: usize,
+    /// preferred node, so that a manual transfer is not undone at once. Default {default}.
+    leader_keep_ms: u64 = 60_000;
+    /// Maximum number of leadership transfers that a node starts in one balancing round.
+    /// At least {min}; default {default}.
+    leader_moves_max: usize = 4, range 1..=u64::MAX;
     /// Time for which a replica must be unreachable, unable to write or stuck before the autopilot
-    /// replaces it. Keep it above the duration of a restart. At least 1,000; default 900,000.
-    pub node_down_ms: u64,
+    /// replaces it. Keep it above the duration of a restart. At least {min}; default {default}.
+    node_down_ms: u64 = 900_000, range 1_000..=u64::MAX;
     /// Time for which every running node must have been reachable before the autopilot balances
-    /// replicas. Default 60,000.
-    pub node_up_ms: u64,
+    /// replicas. Default {default}.
+    node_up_ms: u64 = 60_000;
     /// Whether a node that was removed from the cluster deletes its data at startup and joins
     /// again. For platforms that reuse the ids and disks of removed nodes. If false, the node stays
-    /// out until `kontiki cluster add-node` adds it. Default false.
-    pub rejoin: bool,
+    /// out until `kontiki cluster add-node` adds it. Default {default}.
+    rejoin: bool = false;
     /// Time that an empty node waits before it bootstraps a cluster. If a node of an existing
-    /// cluster contacts it meanwhile, it joins that cluster instead. At most 600,000; default
-    /// 1,200.
-    pub founding_wait_ms: u64,
+    /// cluster contacts it meanwhile, it joins that cluster instead. At most {max};
+    /// default {default}.
+    founding_wait_ms: u64 = 1_200, range 0..=600_000;
     /// Age of the last backup above which the alert `KontikiBackupOld` fires. Set it if backups are
-    /// scheduled, to more than their interval plus their duration. Default 0: no alert.
-    pub backup_age_ms_max: u64,
-}
-
-impl Default for Options {
-    fn default() -> Self {
-        Self {
-            shards: 4,
-            replication_factor: 3,
-            check_ms: 1_000,
-            call_timeout_ms: 3_000,
-            leader_return_ms: 10_000,
-            leader_keep_ms: 60_000,
-            leader_moves_max: 4,
-            node_down_ms: 900_000,
-            node_up_ms: 60_000,
-            rejoin: false,
-            founding_wait_ms: 1_200,
-            backup_age_ms_max: 0,
-        }
-    }
+    /// scheduled, to more than their interval plus their duration. Default {default}: no alert.
+    backup_age_ms_max: u64 = 0;
 }
 
 impl Options {
-    /// Checks every setting against its documented range.
-    pub fn validate(&self) -> Result<(), kontiki_shards::InvalidOption> {
-        let rows: [(&'static str, u64, u64, u64); 7] = [
-            ("cluster.shards", self.shards.into(), 1, 4_096),
-            ("cluster.replication_factor", self.replication_factor.into(), 1, 9),
-            ("cluster.check_ms", self.check_ms, 50, u64::MAX),
-            ("cluster.call_timeout_ms", self.call_timeout_ms, 100, u64::MAX),
-            ("cluster.node_down_ms", self.node_down_ms, 1_000, u64::MAX),
-            ("cluster.founding_wait_ms", self.founding_wait_ms, 0, 600_000),
-            ("cluster.leader_moves_max", self.leader_moves_max as u64, 1, u64::MAX),
-        ];
-        for (field, value, low, high) in rows {
-            if !(low..=high).contains(&value) {
-                return Err(kontiki_shards::InvalidOption { field, value, low, high });
-            }
-        }
-        Ok(())
-    }
-
     fn check_interval(&self) -> Duration {
         Duration::from_millis(self.check_ms)
     }
@@ -245,7 +205,7 @@ struct Inner {
 impl Cluster {
     /// Creates the handle. Nothing happens until [`run`](Self::run) is called.
     pub fn new(start: Start) -> Result<Self, kontiki_shards::InvalidOption> {
-        start.options.validate()?;
+        start.options.check_ranges("cluster")?;
         let node = start.spec.node;
         if start.identity.is_at_floor() {
             start.shards.catalog.set_at_floor();

@@ -217,7 +217,7 @@ fn a_second_open_fails_without_touching_the_store() {
 #[test]
 fn validation_names_the_invalid_option() {
     let error = Options { open_files_max: 1, ..test_options() }.validate().unwrap_err();
-    assert_eq!(error.field, "open_files_max");
+    assert_eq!(error.key, "storage.open_files_max");
 }
 
 #[test]
