@@ -145,6 +145,29 @@ fn clock_jumps_and_unknown_values_leave_gaps() {
 }
 
 #[test]
+fn a_late_sample_is_not_shown_in_earlier_slots() {
+    let mut recorder = Recorder::new(BYTES_MIN);
+    recorder.sample(5 * SECOND, [("jobs", 0), ("stuck", 7)]);
+    recorder.sample(44 * SECOND, [("jobs", 1_969), ("stuck", 7)]);
+    assert_eq!(recorder.depths("jobs", 44 * SECOND), [Some(0.0), None, None, None, Some(1_969.0)]);
+    assert_eq!(recorder.depths("stuck", 44 * SECOND), [Some(7.0); 5]);
+    let window = recorder.store.window(44 * SECOND);
+    let sums = recorder.store.sum(Kind::Queue, |_| true, window);
+    assert_eq!(sums[0], [Some(7.0), None, None, None, Some(1_976.0)]);
+    let peaks = recorder.store.peaks(Kind::Queue, |_| true, window, 1);
+    assert_eq!(peaks[0].time_ms, START_MS + 40 * SECOND);
+}
+
+#[test]
+fn the_peak_of_a_slot_is_not_extended_after_a_lower_sample() {
+    let mut recorder = Recorder::new(BYTES_MIN);
+    for (after_ms, depth) in [(0, 5), (5 * SECOND, 0), (20 * SECOND, 5)] {
+        recorder.sample(after_ms, [("jobs", depth)]);
+    }
+    assert_eq!(recorder.depths("jobs", 25 * SECOND), [Some(5.0), None, Some(5.0)]);
+}
+
+#[test]
 fn a_recreated_name_starts_without_history() {
     let mut recorder = Recorder::new(BYTES_MIN);
     recorder.sample(10 * SECOND, [("jobs", 500)]);
