@@ -19,7 +19,7 @@ pub struct History {
     pub start_ms: i64,
     /// The length of a slot.
     pub step_ms: i64,
-    /// The time between the two newest samples. A sample fills all slots within it.
+    /// The time between the two newest samples.
     pub interval_ms: Option<i64>,
     /// Each metric's name, and its highest sample in each slot. `None` is a gap.
     pub metrics: Vec<(&'static str, Vec<Option<f32>>)>,

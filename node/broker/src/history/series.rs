@@ -12,6 +12,8 @@ pub(crate) struct Series {
     pub(crate) id: u64,
     /// One track for each resolution.
     pub(crate) tracks: [Track; 2],
+    /// Whether the newest fine slot holds the last sample, and not a higher one before it.
+    pub(crate) ends_with_sample: bool,
     /// Whether the sample that is being recorded includes the object.
     pub(crate) is_sampled: bool,
     /// Whether the last finished sample lacked the object.

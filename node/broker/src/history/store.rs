@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::history::metrics::{Kind, Values};
+use crate::history::metrics::{Kind, UNKNOWN, Values};
 use crate::history::series::Series;
 use crate::history::track::{RESOLUTIONS, Run};
 
@@ -66,8 +66,8 @@ impl Store {
         Some(time_ms.saturating_sub(previous_ms?))
     }
 
-    /// Starts a sample. `elapsed_ms` is the time since the previous one on a monotonic clock. The
-    /// sample covers that time, unless it is `None` or the clock has jumped. If the clock was set
+    /// Starts a sample. `elapsed_ms` is the time since the previous one on a monotonic clock. If it
+    /// is `None` or the clock has jumped, the slots between them are a gap. If the clock was set
     /// back, the slots that are now in the future are discarded.
     pub fn begin(&mut self, time_ms: i64, elapsed_ms: Option<i64>) {
         let (previous_ms, _) = self.sample_ms;
@@ -81,6 +81,9 @@ impl Store {
     }
 
     /// Records an object's values. A new `id` discards the history of the name.
+    ///
+    /// The slots between two samples are unknown, unless both samples have the same values. That
+    /// exception keeps the series of an idle object small.
     pub fn record(&mut self, kind: Kind, name: &str, id: u64, values: Values) {
         let (time_ms, previous_ms) = self.sample_ms;
         let is_idle = !values.iter().any(|value| *value > 0.0);
@@ -89,11 +92,18 @@ impl Store {
                 *series = Series { id, ..Series::default() };
             }
             let is_continued = !series.is_deleted && !series.tracks[1].runs().is_empty();
+            let is_unchanged = series.ends_with_sample && series.tracks[0].ends_with(&values);
+            // Unknown slots are recorded too, because a sum omits a series where it has no slots.
+            let between = if is_unchanged { values } else { UNKNOWN };
             for (track, resolution) in series.tracks.iter_mut().zip(RESOLUTIONS) {
-                let last = resolution.slot(time_ms);
+                let slot = resolution.slot(time_ms);
                 let after = previous_ms.filter(|_| is_continued).map(|it| resolution.slot(it) + 1);
-                track.record(Run { first: after.unwrap_or(last).min(last), last, values });
+                if let Some(first) = after.filter(|first| *first < slot) {
+                    track.record(Run { first, last: slot - 1, values: between });
+                }
+                track.record(Run { first: slot, last: slot, values });
             }
+            series.ends_with_sample = series.tracks[0].ends_with(&values);
             (series.is_sampled, series.is_deleted) = (true, false);
         });
     }

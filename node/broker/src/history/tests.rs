@@ -126,9 +126,10 @@ fn temporary_queues_do_not_displace_existing_ones() {
 #[test]
 fn clock_jumps_and_unknown_values_leave_gaps() {
     let mut recorder = Recorder::new(BYTES_MIN);
-    recorder.sample(10 * SECOND, [("jobs", 1)]);
-    recorder.sample(20 * SECOND, [("jobs", 2)]);
+    recorder.sample(20 * SECOND, [("jobs", 1)]);
     assert_eq!(recorder.store.interval_ms(), Some(20 * SECOND));
+    recorder.sample(10 * SECOND, [("jobs", 2)]);
+    recorder.sample(10 * SECOND, [("jobs", 2)]);
     recorder.now_ms += 20 * SECOND;
     recorder.sample(10 * SECOND, [("jobs", 3)]);
     assert_eq!(recorder.store.interval_ms(), None);

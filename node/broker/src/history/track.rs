@@ -50,6 +50,11 @@ impl Track {
         &self.0
     }
 
+    /// Whether the newest slot has these values.
+    pub(crate) fn ends_with(&self, values: &Values) -> bool {
+        self.0.last().is_some_and(|newest| is_same(&newest.values, values))
+    }
+
     pub(crate) fn heap_bytes(&self) -> usize {
         self.0.capacity() * size_of::<Run>()
     }

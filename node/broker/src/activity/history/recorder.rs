@@ -22,7 +22,7 @@ const INTERVAL_MIN: Duration = Duration::from_secs(5);
 const INTERVAL_MAX: Duration = Duration::from_secs(600);
 /// The interval is this multiple of a sample's cost, which limits recording to 0.2% of a core.
 const IDLE_RATIO: u32 = 500;
-/// A sample that is later than this follows a pause of the process, and does not cover that pause.
+/// A sample that is later than this follows a pause of the process, and has no rates.
 const DELAY_MAX: Duration = Duration::from_secs(15);
 
 impl Broker {
@@ -73,7 +73,7 @@ impl Schedule {
         self.pause = if self.pause.is_zero() { FIRST_INTERVAL } else { interval };
     }
 
-    /// Whether a sample that starts `elapsed` after the start of the last one covers that time.
+    /// Whether a sample that starts `elapsed` after the start of the last one continues it.
     fn is_on_time(&self, elapsed: Duration) -> bool {
         // The last sample itself can take longer than `DELAY_MAX`, but then the pause is long too.
         elapsed < self.pause + DELAY_MAX.max(self.pause / 4)
@@ -104,7 +104,8 @@ async fn record(broker: &Broker) {
         // Every node that records asks this node for a report.
         let nodes = cluster.nodes.iter().filter(|node| !node.is_removed()).count();
         let reports_cost = sample.busy * u32::try_from(nodes).unwrap_or(1);
-        schedule.add(round.record().await + own_cost + reports_cost);
+        let cost = round.record().await + own_cost + reports_cost;
+        schedule.add(cost.min(sample.cost_max()));
         before = Some(Baseline { sample, at, time_ms });
         drop((earlier, activity));
         sleep(schedule.pause).await;
