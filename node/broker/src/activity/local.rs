@@ -8,13 +8,11 @@ use kontiki_proto::node::ActivityPart;
 use kontiki_proto::node::activity_part::{
     Discard, Group, GroupTopic, Partition, Progress, Queue, Subscription, Traffic,
 };
-use kontiki_queues::Outcomes;
 use kontiki_queues::counts::{from_peer, to_report};
+use kontiki_queues::{Measurement, Outcomes};
 use kontiki_raft::Shard;
 use kontiki_shards::discards::Reason;
-use kontiki_shards::wire::QueueCounts;
 use kontiki_state::partition::read as rows;
-use kontiki_state::queue::read as queue_rows;
 use kontiki_state::transaction::read as transaction_rows;
 use kontiki_storage::Error;
 use kontiki_storage::id::PartitionId;
@@ -195,14 +193,11 @@ fn read_page(
     for (id, state) in found.iter().filter(|(_, state)| state.is_live()) {
         let mut queue = None;
         if state.kind.queue().is_some()
-            && let Some(counts) = services.queues.count(shard, *id, state)?
+            && let Some(found) = services.queues.measure(shard, *id, state)?
+            && !found.state.consumers.is_closed
         {
-            let outcomes = services.queues.outcomes(shard, (*id, state), &counts)?;
-            queue = Some(queue_report(&counts, outcomes));
-        }
-        if let Some(queue) = queue.as_mut().filter(|queue| queue.moving > 0) {
-            let (view, space) = shard.view();
-            queue.parked = queue_rows::queue(view.as_ref(), space, *id)?.map_or(0, |it| it.parked);
+            let outcomes = services.queues.outcomes(shard, (*id, state), &found.counts)?;
+            queue = Some(queue_report(&found, outcomes));
         }
         let end_offset = Some(state.log_end_offset.0);
         let (topic, records, bytes) = (state.topic.0, state.records(), state.bytes);
@@ -226,14 +221,14 @@ fn read_page(
     Ok((partitions, last))
 }
 
-fn queue_report(counts: &QueueCounts, outcomes: Outcomes) -> Queue {
-    let [stored, delivered, _, _, _, moved, ..] = counts.totals;
+fn queue_report(Measurement { counts, state }: &Measurement, outcomes: Outcomes) -> Queue {
     Queue {
         oldest_ms: counts.oldest_ms,
-        stored,
-        delivered,
+        stored: state.totals.enqueued,
+        delivered: state.totals.acquired,
+        parked: if counts.moving > 0 { state.parked } else { 0 },
         breaker: counts.consumers.breaker.into(),
-        moved: Some(moved),
+        moved: Some(state.totals.moved),
         progress: Some(Progress {
             acknowledged: outcomes.acknowledged,
             processing_ms: outcomes.processing_ms,

@@ -63,6 +63,7 @@ pub use self::messages::origin::origin;
 pub use self::messages::receipt::{offset_of, sequence_of};
 pub use self::serve::QueueRequest;
 pub use self::state::{Events, Queues};
+pub use self::statistics::measurement::Measurement;
 pub use self::statistics::outcomes::{Holder, Outcomes};
 pub use self::statistics::trend::{Series, Trend};
 pub use self::transfer::outbox::rules::{

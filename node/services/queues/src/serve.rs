@@ -11,17 +11,13 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_raft::Shard;
 use kontiki_shards::leader_read::{ReadContext, ReadOutput, StorageResult, deleted_error};
 use kontiki_shards::outbox::release_if_slow;
-use kontiki_shards::wire::{
-    Consumer, DeliveredMessage, Peek, QueueConsumers, QueueCounts, Receive, Response,
-};
+use kontiki_shards::wire::{Consumer, DeliveredMessage, Peek, QueueCounts, Receive, Response};
 use kontiki_shards::{Code, Error, Kind};
-use kontiki_state::partition::PartitionState;
 use kontiki_state::partition::read as partitions;
 use kontiki_state::queue::read::{self as rows, MessageState};
-use kontiki_state::queue::{Acquire, Command, ConsumerSummary, Reply, Totals};
+use kontiki_state::queue::{Acquire, Command, Reply};
 use kontiki_storage::View;
 use kontiki_storage::id::{NodeId, Offset, PartitionId};
 use kontiki_storage::key::Space;
@@ -29,8 +25,7 @@ use tokio::time::Instant;
 
 pub(crate) use self::records::load_local;
 use self::records::{MessageRecords, load, mark_qualified, postponement_ms, to_delivered};
-use crate::consumers::{ConsumerStats, leader};
-use crate::counts::{measure, to_peer};
+use crate::consumers::leader;
 use crate::delivery::dispatcher::PendingReceive;
 use crate::delivery::leased::LeaseGuard;
 use crate::delivery::peek::DeliveryState as PeekedState;
@@ -39,6 +34,7 @@ use crate::limits::MESSAGES_MAX;
 use crate::lookup::unexpected_reply;
 use crate::messages::webhook::is_link;
 use crate::state::Queues;
+use crate::statistics::measurement::Measurement;
 
 /// Maximum number of offsets that one peek scans.
 const PEEKED_OFFSETS_MAX: u64 = 20_000;
@@ -80,18 +76,6 @@ impl Queues {
                 leader::serve_heartbeat(self, reading, gateway, digest).await.map(Into::into)
             }
         }
-    }
-
-    /// Reads the counts of a queue that this node leads; `partition` is its partition state.
-    pub fn count(
-        &self,
-        replica: &Shard,
-        queue: PartitionId,
-        partition: &PartitionState,
-    ) -> Result<Option<QueueCounts>, kontiki_storage::Error> {
-        let (view, space) = replica.view();
-        let found = count(view.as_ref(), space, queue, partition)?;
-        Ok(found.map(|found| with_consumers(self, replica, queue, found)))
     }
 }
 
@@ -495,8 +479,8 @@ async fn counts(
     let (shard, time_ms) = (reading.replica.id(), reading.replica.time_ms());
     let parts = states.into_iter().zip(found).zip(ids).map(|((state, counts), id)| {
         let counts = state.and_then(|_| counts.ok_or_else(deleted_error));
-        let complete = |found| {
-            let counts = with_consumers(queues, reading.replica, PartitionId(*id), found);
+        let complete = |found: Measurement| {
+            let counts = found.with_consumers(queues, reading.replica, PartitionId(*id)).counts;
             let samples = queues.trends.samples((shard, PartitionId(*id)), time_ms, &counts);
             QueueCounts { samples, ..counts }
         };
@@ -505,62 +489,12 @@ async fn counts(
     Ok(Response::Queues(parts.collect()).into())
 }
 
-fn with_consumers(
-    queues: &Queues,
-    replica: &Shard,
-    queue: PartitionId,
-    (counts, summary): (QueueCounts, ConsumerSummary),
-) -> QueueCounts {
-    let ConsumerStats { consumers, active, breaker } =
-        leader::stats(queues, replica, queue, summary);
-    let (active, breaker) = (active.map(|id| id.to_string()), breaker.number());
-    QueueCounts { consumers: QueueConsumers { count: consumers, active, breaker }, ..counts }
-}
-
 fn count_queue(
     view: &dyn View,
     space: Space,
     queue: PartitionId,
-) -> StorageResult<Option<(QueueCounts, ConsumerSummary)>> {
+) -> StorageResult<Option<Measurement>> {
     let Some(partition) = partitions::partition(view, space, queue)? else { return Ok(None) };
-    count(view, space, queue, &partition)
-}
-
-/// Reads a queue's message counts, given its partition state. Omits `consumers` and `samples`.
-fn count(
-    view: &dyn View,
-    space: Space,
-    queue: PartitionId,
-    partition: &PartitionState,
-) -> StorageResult<Option<(QueueCounts, ConsumerSummary)>> {
-    let state = rows::queue(view, space, queue)?.filter(|state| !state.consumers.is_closed);
-    let Some(state) = state else { return Ok(None) };
-    // `partition` may be older than `state`.
-    let oldest = if partition.batches == 0 && state.unsettled == 0 {
-        Vec::new()
-    } else {
-        rows::batches(view, space, queue, state.live_from(partition), 1)?
-    };
-    let Totals { enqueued, acquired, acknowledged, leases_ended, dropped, .. } = state.totals;
-    let Totals { moved, purged, duplicates, failed, processing_ms, timed, .. } = state.totals;
-    let counts = QueueCounts {
-        bytes: partition.bytes,
-        oldest_ms: oldest.first().map_or(0, |batch| batch.row.append_time),
-        end_offset: partition.log_end_offset.0,
-        totals: [
-            enqueued,
-            acquired,
-            acknowledged,
-            leases_ended,
-            dropped,
-            moved,
-            purged,
-            duplicates,
-        ],
-        processing: [failed, processing_ms, timed],
-        message_bytes: [state.bytes, state.leased_bytes],
-        limit_usage: partition.kind.queue().map(|settings| state.limit_usage(settings).into()),
-        ..to_peer(measure(&state))
-    };
-    Ok(Some((counts, state.consumers)))
+    let found = Measurement::read(view, space, queue, &partition)?;
+    Ok(found.filter(|it| !it.state.consumers.is_closed))
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod gauges;
 pub(crate) mod marks;
+pub(crate) mod measurement;
 pub(crate) mod metrics;
 pub(crate) mod outcomes;
 pub(crate) mod traffic;

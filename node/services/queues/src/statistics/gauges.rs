@@ -21,9 +21,9 @@ use prometheus_client::metrics::counter::ConstCounter;
 use prometheus_client::metrics::gauge::ConstGauge;
 use tokio::time::Instant;
 
-use crate::consumers::leader;
-use crate::counts::{Counts, MESSAGE_COUNTS, measure};
+use crate::counts::{Counts, MESSAGE_COUNTS, from_peer};
 use crate::state::Queues;
+use crate::statistics::measurement::Measurement;
 use crate::statistics::metrics::Uncopied;
 
 /// Maximum number of queues that one scrape scans.
@@ -175,23 +175,21 @@ impl Gauges {
                 queues.node.catalog.read(|it| Some(it.topic_named(&name)?.created_ms))?;
             let (view, space) = shard.view();
             let partition = partitions::partition(view.as_ref(), space, *queue).ok()??;
-            let state = rows::queue(view.as_ref(), space, *queue)
-                .ok()?
-                .filter(|_| !partition.is_moving())?;
-            let first = state.live_from(&partition);
-            let oldest = rows::batches(view.as_ref(), space, *queue, first, 1).ok()?;
+            let measured = queues.measure(shard, *queue, &partition).ok()?;
+            let Measurement { counts: found, state } =
+                measured.filter(|_| !partition.is_moving())?;
             let (waiting, since_ms) = uncopied.get(queue).copied().unwrap_or_default();
-            let since_ms = oldest.iter().map(|batch| batch.row.append_time).chain(since_ms).min();
+            let stored_ms = (found.oldest_ms != 0).then_some(found.oldest_ms);
+            let since_ms = stored_ms.into_iter().chain(since_ms).min();
             let oldest_ms = since_ms.map_or(0, |since_ms| shard.time_ms() - since_ms);
-            let known = leader::stats(queues, shard, *queue, state.consumers);
-            let mut counts = Counts { consumers: known.consumers, ..measure(&state) };
+            let mut counts = from_peer(&found);
             counts.available += waiting;
             Some(QueueSample {
                 queue: name,
                 counts,
                 parked: state.parked,
                 oldest_seconds: u64::try_from(oldest_ms / 1_000).unwrap_or(0),
-                breaker: known.breaker.number().into(),
+                breaker: found.consumers.breaker.into(),
                 age_seconds: u64::try_from((shard.time_ms() - created_ms) / 1_000).unwrap_or(0),
                 totals: state.totals,
             })
