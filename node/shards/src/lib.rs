@@ -25,6 +25,7 @@
 //! * [`dead_letter_targets`]: the queues that a queue's dead letters can reach
 //! * `refusal_log`: warnings about schema violations; `erasure`: deleted records in live batches
 //! * [`discards`]: counts the messages that fail to reach a reader
+//! * [`object_metrics`]: selects and encodes the objects that have their own metrics
 //! * [`trace`]: the trace contexts of messages, and the spans that link to them
 //! * [`NameFilter`]: the names that a client may see; [`error`]: errors returned to callers
 
@@ -57,6 +58,7 @@ pub mod memory;
 pub mod moves;
 mod name_filter;
 mod node;
+pub mod object_metrics;
 pub mod options;
 pub mod outbox;
 mod read;

@@ -12,14 +12,13 @@ use std::time::Duration;
 
 use kontiki_log::{LAG_AGE_MAX, lag_interval, lag_pause};
 use kontiki_raft::Shard;
+use kontiki_shards::object_metrics::{Exported, encode_omitted, top};
 use kontiki_shards::options::bounds;
 use kontiki_shards::{Error, is_ready_leader};
 use kontiki_state::group::read;
 use kontiki_storage::id::ShardId;
 use prometheus_client::collector::Collector;
-use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _};
-use prometheus_client::metrics::MetricType;
-use prometheus_client::metrics::gauge::ConstGauge;
+use prometheus_client::encoding::DescriptorEncoder;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -150,12 +149,11 @@ fn fall_back(found: &mut LagsByGroup, previous: &LagsByGroup, interval: Duration
 fn select(found: LagsByGroup, max: usize) -> LagsByGroup {
     // Omit groups with unknown lag instead of reporting zero.
     let known = found.into_iter().filter(|(_, one)| !one.unknown);
-    let (mut active, mut idle): (Vec<_>, Vec<_>) = known.partition(|(_, one)| one.has_members);
-    active.sort_by_key(|(_, one)| Reverse(one.records));
+    let (active, mut idle): (Vec<_>, Vec<_>) = known.partition(|(_, one)| one.has_members);
     idle.sort_by_key(|(_, one)| (one.is_abandoned, one.records == 0, Reverse(one.used_ms)));
     let is_lagging = |one: &GroupLag| one.records > 0 && !one.is_abandoned;
     let idle_lagging = idle.iter().filter(|(_, one)| is_lagging(one)).count();
-    active.truncate(max - idle_lagging.min(max / RESERVED_DIVISOR));
+    let active = top(active, max - idle_lagging.min(max / RESERVED_DIVISOR), |_, one| one.records);
     let may_have_crashed = |(_, one): &mut (_, GroupLag)| one.had_members && is_lagging(one);
     let crashed: Vec<_> =
         idle.extract_if(.., may_have_crashed).take(max / RESERVED_DIVISOR).collect();
@@ -238,9 +236,8 @@ async fn add_partition_lags(groups: &Groups, round: &mut Round<'_>) {
 pub(crate) struct LagCollector(pub(crate) Weak<Groups>);
 
 impl LagCollector {
-    /// Returns the name, lag in records and lag in seconds of each exported group, and the number
-    /// of omitted groups.
-    fn samples(groups: &Groups) -> (Vec<(String, u64, u64)>, usize) {
+    /// Returns the name and lag of each exported group, and the number of omitted groups.
+    fn samples(groups: &Groups) -> (Vec<(String, GroupLag)>, usize) {
         let node = &groups.node;
         let (found, omitted) = groups.lags.lock().clone();
         // Skip groups whose shard this node no longer leads: the new leader exports their lag.
@@ -249,35 +246,24 @@ impl LagCollector {
         let exported = found
             .into_iter()
             .filter(|((id, _), lag)| is_led_here(*id) && lag.is_newer_than(LAG_AGE_MAX));
-        let rows = exported.map(|((_, name), lag)| (name, lag.records, lag.age_ms / 1_000));
-        let mut rows: Vec<_> = rows.collect();
-        rows.sort();
+        let mut rows: Vec<_> = exported.map(|((_, name), lag)| (name, lag)).collect();
+        rows.sort_by(|one, other| one.0.cmp(&other.0));
         (rows, omitted)
     }
 }
 
 impl Collector for LagCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
-        let (rows, omitted) =
+        let (objects, omitted) =
             self.0.upgrade().map(|groups| Self::samples(&groups)).unwrap_or_default();
+        let groups = Exported { label: "group", objects };
         let help = "Consumer group lag in records, for groups that this node coordinates";
-        let name = "broker_group_behind_records";
-        let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
-        for (group, records, _) in &rows {
-            let labels = [("group", group.as_str())];
-            ConstGauge::new(*records).encode(family.encode_family(&labels)?)?;
-        }
+        groups.gauge(&mut encoder, "broker_group_behind_records", help, |lag| lag.records)?;
         let help = "Age in seconds of the oldest record that a consumer group has not committed";
-        let name = "broker_group_behind_seconds";
-        let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
-        for (group, _, seconds) in &rows {
-            let labels = [("group", group.as_str())];
-            ConstGauge::new(*seconds).encode(family.encode_family(&labels)?)?;
-        }
+        groups
+            .gauge(&mut encoder, "broker_group_behind_seconds", help, |lag| lag.age_ms / 1_000)?;
         let help = "Consumer groups that this node coordinates and whose lag is not exported";
-        let family =
-            encoder.encode_descriptor("broker_groups_omitted", help, None, MetricType::Gauge)?;
-        ConstGauge::new(omitted as u64).encode(family)
+        encode_omitted(&mut encoder, "broker_groups_omitted", help, omitted)
     }
 }
 

@@ -13,11 +13,9 @@ use std::time::Duration;
 
 use kontiki_records::BatchHeader;
 use kontiki_shards::Node;
+use kontiki_shards::object_metrics::{Exported, encode_omitted, top};
 use prometheus_client::collector::Collector;
-use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _};
-use prometheus_client::metrics::MetricType;
-use prometheus_client::metrics::counter::ConstCounter;
-use prometheus_client::metrics::gauge::ConstGauge;
+use prometheus_client::encoding::DescriptorEncoder;
 
 /// The traffic counters of one topic.
 #[derive(Debug, Default)]
@@ -104,22 +102,15 @@ impl Traffic {
         most: usize,
         exists: impl Fn(&str) -> bool,
     ) -> Vec<(Arc<str>, Arc<TopicCounters>)> {
-        let mut all: Vec<(u64, Arc<str>, Arc<TopicCounters>)> = {
+        let all = {
             let mut all = self.0.write().unwrap_or_else(PoisonError::into_inner);
             all.retain(|topic, _| exists(topic));
-            let with_activity = |(topic, counts): (&Arc<str>, &Arc<TopicCounters>)| {
-                (counts.update_activity(), Arc::clone(topic), Arc::clone(counts))
-            };
-            all.iter().map(with_activity).collect()
+            all.values().for_each(|counts| counts.update_activity());
+            all.clone()
         };
-        all.sort_by(|(activity, topic, _), (other, name, _)| {
-            Reverse(activity).cmp(&Reverse(other)).then_with(|| topic.cmp(name))
-        });
-        all.truncate(most);
-        let mut exported: Vec<_> =
-            all.into_iter().map(|(_, topic, counts)| (topic, counts)).collect();
-        exported.sort_by(|(topic, _), (other, _)| topic.cmp(other));
-        exported
+        top(all, most, |topic, counts| {
+            (counts.activity.load(Ordering::Relaxed), Reverse(Arc::clone(topic)))
+        })
     }
 }
 
@@ -133,9 +124,8 @@ impl TopicCounters {
         }
     }
 
-    /// Updates and returns the topic's activity score: its recent traffic in bytes, with
-    /// exponential decay.
-    fn update_activity(&self) -> u64 {
+    /// Updates the topic's activity score: its recent traffic in bytes, with exponential decay.
+    fn update_activity(&self) {
         let bytes = [&self.produced_bytes, &self.fetched_bytes];
         let total: u64 = bytes.iter().map(|count| count.load(Ordering::Relaxed)).sum();
         let new = total.saturating_sub(self.scraped_bytes.swap(total, Ordering::Relaxed));
@@ -144,7 +134,6 @@ impl TopicCounters {
         let before = self.activity.load(Ordering::Relaxed);
         let activity = new.saturating_add(before - before / 8);
         self.activity.store(activity, Ordering::Relaxed);
-        activity
     }
 }
 
@@ -198,16 +187,13 @@ impl Collector for TrafficCollector {
             exported.extend(zeros.take(most - busy.len()));
             (exported, omitted)
         });
+        let objects = exported.into_iter().map(|(topic, counts)| (topic.to_string(), counts));
+        let topics = Exported { label: "topic", objects: objects.collect() };
         for (name, help, value) in FAMILIES {
-            let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
-            for (topic, counts) in &exported {
-                let count = ConstCounter::new(value(counts).load(Ordering::Relaxed));
-                count.encode(family.encode_family(&[("topic", &**topic)])?)?;
-            }
+            topics.counter(&mut encoder, name, help, |it| value(it).load(Ordering::Relaxed))?;
         }
         let help = "Topics with traffic through this node whose per-topic metrics are not exported";
-        let family = encoder.encode_descriptor("topics_omitted", help, None, MetricType::Gauge)?;
-        ConstGauge::new(omitted as u64).encode(family)
+        encode_omitted(&mut encoder, "topics_omitted", help, omitted)
     }
 }
 

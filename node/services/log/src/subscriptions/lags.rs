@@ -3,21 +3,19 @@
 //!
 //! All positions are scanned periodically, page by page. With many positions, scans run less often.
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use kontiki_raft::Shard;
+use kontiki_shards::object_metrics::{Exported, encode_omitted, top};
 use kontiki_shards::{Node, discards, is_ready_leader};
 use kontiki_state::partition::{PartitionState, PositionKey, read};
 use kontiki_storage::Error;
 use kontiki_storage::id::{PartitionId, ShardId, SubscriptionId};
 use prometheus_client::collector::Collector;
-use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _};
-use prometheus_client::metrics::MetricType;
-use prometheus_client::metrics::gauge::ConstGauge;
+use prometheus_client::encoding::DescriptorEncoder;
 use tokio::time::Instant;
 
 use crate::Log;
@@ -239,38 +237,32 @@ impl LagCollector {
         if measured_at.is_none_or(|at| at.elapsed() > LAG_AGE_MAX) {
             return (Vec::new(), found.len());
         }
-        let mut all: Vec<(String, SubscriptionLag)> = log.node.catalog.read(|catalog| {
+        let all: Vec<(String, SubscriptionLag)> = log.node.catalog.read(|catalog| {
             let name = |id: SubscriptionId| catalog.subscription(id).map(|row| row.name.clone());
             found.into_iter().filter_map(|(id, lag)| Some((name(id)?, lag))).collect()
         });
         let attached = log.lags.attached.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        all.sort_by_cached_key(|(name, lag)| {
-            Reverse((attached.contains(name).then_some(lag.records), lag.committed_ms))
+        let max = log.node.options.subscribe.gauges_max;
+        let omitted = all.len().saturating_sub(max);
+        let exported = top(all, max, |name, lag| {
+            (attached.contains(name).then_some(lag.records), lag.committed_ms)
         });
-        let omitted = all.len().saturating_sub(log.node.options.subscribe.gauges_max);
-        all.truncate(log.node.options.subscribe.gauges_max);
-        let rows = all
+        let rows = exported
             .into_iter()
             .map(|(name, lag)| (name, [lag.records, lag.age_ms / 1_000, lag.missed]));
-        let mut rows: Vec<_> = rows.collect();
-        rows.sort();
-        (rows, omitted)
+        (rows.collect(), omitted)
     }
 }
 
 impl Collector for LagCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
-        let (rows, omitted) = self.0.upgrade().map(|log| Self::samples(&log)).unwrap_or_default();
+        let (objects, omitted) =
+            self.0.upgrade().map(|log| Self::samples(&log)).unwrap_or_default();
+        let subscriptions = Exported { label: "subscription", objects };
         for (at, (name, help)) in GAUGES.into_iter().enumerate() {
-            let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
-            for (subscription, values) in &rows {
-                let labels = [("subscription", subscription.as_str())];
-                ConstGauge::new(values[at]).encode(family.encode_family(&labels)?)?;
-            }
+            subscriptions.gauge(&mut encoder, name, help, |values| values[at])?;
         }
         let help = "Durable subscriptions with positions on this node whose lag is not exported";
-        let name = "broker_subscriptions_omitted";
-        let family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
-        ConstGauge::new(omitted as u64).encode(family)
+        encode_omitted(&mut encoder, "broker_subscriptions_omitted", help, omitted)
     }
 }

@@ -5,11 +5,13 @@
 //! Values are read at scrape time. One scrape scans at most [`SCANNED_MAX`] queues, continuing
 //! where the last one stopped, so with more queues the ranking takes several scrapes.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use kontiki_raft::Shard;
+use kontiki_shards::object_metrics::{Exported, encode_omitted, top};
 use kontiki_state::catalog::Catalog;
 use kontiki_state::partition::read as partitions;
 use kontiki_state::queue::{QueueState, Totals, read as rows};
@@ -18,7 +20,6 @@ use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
-use prometheus_client::metrics::gauge::ConstGauge;
 use tokio::time::Instant;
 
 use crate::counts::{Counts, MESSAGE_COUNTS, from_peer};
@@ -33,7 +34,6 @@ const PAGE: usize = 1_000;
 
 /// The gauge values of one queue.
 struct QueueSample {
-    queue: String,
     counts: Counts,
     parked: u64,
     oldest_seconds: u64,
@@ -149,7 +149,7 @@ impl Gauges {
             .read(|catalog| counts.exported(limit, &sampled, |queue| name_of(catalog, queue)))
     }
 
-    fn samples(&self, queues: &Queues) -> Vec<QueueSample> {
+    fn samples(&self, queues: &Queues) -> Vec<(String, QueueSample)> {
         let limit = queues.node.options.queues.gauges_max;
         let shards: BTreeMap<ShardId, Shard> =
             queues.node.led_shards().into_iter().map(|shard| (shard.id(), shard)).collect();
@@ -184,18 +184,18 @@ impl Gauges {
             let oldest_ms = since_ms.map_or(0, |since_ms| shard.time_ms() - since_ms);
             let mut counts = from_peer(&found);
             counts.available += waiting;
-            Some(QueueSample {
-                queue: name,
+            let sample = QueueSample {
                 counts,
                 parked: state.parked,
                 oldest_seconds: u64::try_from(oldest_ms / 1_000).unwrap_or(0),
                 breaker: found.consumers.breaker.into(),
                 age_seconds: u64::try_from((shard.time_ms() - created_ms) / 1_000).unwrap_or(0),
                 totals: state.totals,
-            })
+            };
+            Some((name, sample))
         });
-        let mut samples: Vec<QueueSample> = samples.collect();
-        samples.sort_by(|one, other| one.queue.cmp(&other.queue));
+        let mut samples: Vec<(String, QueueSample)> = samples.collect();
+        samples.sort_by(|one, other| one.0.cmp(&other.0));
         samples
     }
 }
@@ -284,68 +284,41 @@ fn led_count(queues: &Queues) -> usize {
 
 /// Keeps only the `limit` highest-ranked queues.
 fn keep_top(lengths: &mut HashMap<PartitionId, (ShardId, Rank)>, limit: usize) {
-    if lengths.len() <= limit {
-        return;
-    }
-    let mut all: Vec<_> = lengths.drain().collect();
-    all.sort_by_key(|(queue, (_, length))| (std::cmp::Reverse(*length), *queue));
-    all.truncate(limit);
-    lengths.extend(all);
+    let kept = top(lengths.drain(), limit, |queue, (_, rank)| (*rank, Reverse(*queue)));
+    lengths.extend(kept);
 }
 
 impl Collector for Gauges {
     fn encode(&self, mut encoder: DescriptorEncoder) -> Result<(), fmt::Error> {
-        let samples = self.queues.upgrade().map(|queues| self.samples(&queues)).unwrap_or_default();
+        let objects = self.queues.upgrade().map(|queues| self.samples(&queues)).unwrap_or_default();
+        let queues = Exported { label: "queue", objects };
         for count in MESSAGE_COUNTS {
-            let (name, help, value) = (count.metric, count.help, count.value);
-            let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
-            for one in &samples {
-                let labels = [("queue", one.queue.as_str())];
-                ConstGauge::new(value(&one.counts)).encode(family.encode_family(&labels)?)?;
-            }
+            queues.gauge(&mut encoder, count.metric, count.help, |it| (count.value)(&it.counts))?;
         }
         for (name, help, value) in COLUMNS {
-            let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
-            for one in &samples {
-                let labels = [("queue", one.queue.as_str())];
-                ConstGauge::new(value(one)).encode(family.encode_family(&labels)?)?;
-            }
+            queues.gauge(&mut encoder, name, help, value)?;
         }
         for (name, help, value) in TOTALS {
-            let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
-            for one in &samples {
-                let labels = [("queue", one.queue.as_str())];
-                ConstCounter::new(value(&one.totals)).encode(family.encode_family(&labels)?)?;
-            }
+            queues.counter(&mut encoder, name, help, |it| value(&it.totals))?;
         }
         let help = "Messages dropped, by queue and reason";
         let name = "broker_queue_discards";
         let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
-        for one in &samples {
+        for (queue, one) in &queues.objects {
             for (reason, count) in Totals::DROP_REASONS.into_iter().zip(one.totals.dropped_by) {
-                let labels = [("queue", one.queue.as_str()), ("reason", reason)];
+                let labels = [("queue", queue.as_str()), ("reason", reason)];
                 ConstCounter::new(count).encode(family.encode_family(&labels)?)?;
             }
         }
         for (name, help, value) in AVERAGES {
-            let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
-            for one in &samples {
-                let labels = [("queue", one.queue.as_str())];
-                ConstGauge::new(value(&one.totals)).encode(family.encode_family(&labels)?)?;
-            }
+            queues.gauge(&mut encoder, name, help, |it| value(&it.totals))?;
         }
         let count = self.queues.upgrade().map_or(0, |queues| led_count(&queues));
+        let omitted = count.saturating_sub(queues.objects.len());
         let help = "Queues led by this node that have no per-queue metrics";
-        let family =
-            encoder.encode_descriptor("broker_queues_omitted", help, None, MetricType::Gauge)?;
-        ConstGauge::new(count.saturating_sub(samples.len()) as u64).encode(family)?;
+        encode_omitted(&mut encoder, "broker_queues_omitted", help, omitted)?;
+        let sources = Exported { label: "queue", objects: self.dead_letters() };
         let help = "Messages dead-lettered while this node was the leader, by source queue";
-        let name = "broker_queue_dead_letters";
-        let mut family = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
-        for (queue, count) in self.dead_letters() {
-            let labels = [("queue", queue.as_str())];
-            ConstCounter::new(count).encode(family.encode_family(&labels)?)?;
-        }
-        Ok(())
+        sources.counter(&mut encoder, "broker_queue_dead_letters", help, |count| *count)
     }
 }

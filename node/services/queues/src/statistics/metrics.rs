@@ -1,10 +1,10 @@
 //! Counters for queues and exchanges.
 
-use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use kontiki_shards::discards::RECENT;
+use kontiki_shards::object_metrics::top;
 use kontiki_state::queue::{Action, SettleOutcome};
 use kontiki_storage::id::PartitionId;
 use prometheus_client::metrics::counter::Counter;
@@ -93,14 +93,11 @@ impl DeadLetters {
         let counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         all.extend(counts.iter().map(|(queue, (at, count))| (*queue, (Some(*at), *count))));
         drop(counts);
-        let mut all: Vec<_> = all.into_iter().collect();
-        all.sort_by_cached_key(|(queue, (at, _))| {
-            Reverse((at.filter(|at| at.elapsed() < RECENT), sampled.contains(queue), *at))
+        let named = all.into_iter().filter_map(|(id, entry)| Some((name(id)?, (id, entry))));
+        let exported = top(named, limit, |_, (queue, (at, _))| {
+            (at.filter(|at| at.elapsed() < RECENT), sampled.contains(queue), *at)
         });
-        let named = all.into_iter().filter_map(|(queue, (_, count))| Some((name(queue)?, count)));
-        let mut named: Vec<(String, u64)> = named.take(limit).collect();
-        named.sort();
-        named
+        exported.into_iter().map(|(name, (_, (_, count)))| (name, count)).collect()
     }
 }
 
