@@ -6,7 +6,7 @@ use std::sync::Arc;
 use kontiki_groups::stored::StoredPositions;
 use kontiki_proto::node::ActivityPart;
 use kontiki_proto::node::activity_part::{
-    Discard, Group, GroupTopic, Partition, Progress, Queue, Subscription, Traffic,
+    Discard, Group, GroupTopic, Partition, Queue, Subscription, Traffic,
 };
 use kontiki_queues::counts::{from_peer, to_report};
 use kontiki_queues::{Measurement, Outcomes};
@@ -229,19 +229,7 @@ fn queue_report(Measurement { counts, state }: &Measurement, outcomes: Outcomes)
         parked: if counts.moving > 0 { state.parked } else { 0 },
         breaker: counts.consumers.breaker.into(),
         moved: Some(state.totals.moved),
-        progress: Some(Progress {
-            acknowledged: outcomes.acknowledged,
-            processing_ms: outcomes.processing_ms,
-            stalled_ms: outcomes.stalled_ms,
-            unattended_ms: outcomes.unattended_ms,
-            failures: outcomes.failures,
-            failing_ms: outcomes.failing_ms,
-            dropped: outcomes.dropped,
-            held_ms: outcomes.held_ms,
-            attempts: outcomes.attempts,
-            retried_id: outcomes.retried_id,
-            growth: outcomes.growth,
-        }),
+        progress: Some(outcomes),
         ..to_report(from_peer(counts))
     }
 }

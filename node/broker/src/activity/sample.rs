@@ -250,21 +250,7 @@ impl Sample {
 
     /// Returns the outcomes of a queue's recent deliveries.
     pub(super) fn outcomes(&self, queue: u64) -> Outcomes {
-        let found = self.queue(queue).and_then(|(queue, _)| queue.progress.clone());
-        let progress = found.unwrap_or_default();
-        Outcomes {
-            acknowledged: progress.acknowledged,
-            processing_ms: progress.processing_ms,
-            stalled_ms: progress.stalled_ms,
-            unattended_ms: progress.unattended_ms,
-            failures: progress.failures,
-            failing_ms: progress.failing_ms,
-            dropped: progress.dropped,
-            held_ms: progress.held_ms,
-            attempts: progress.attempts,
-            retried_id: progress.retried_id,
-            growth: progress.growth,
-        }
+        self.queue(queue).and_then(|(queue, _)| queue.progress.clone()).unwrap_or_default()
     }
 
     /// Returns a subscription's lag in records, and the timestamp of the oldest of them.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+pub use kontiki_proto::node::activity_part::Progress as Outcomes;
 use kontiki_raft::Shard;
 use kontiki_shards::wire::QueueCounts;
 use kontiki_state::partition::PartitionState;
@@ -19,33 +20,6 @@ const GROWTH_MS: i64 = 5 * MINUTE_MS;
 const OLDEST_ROWS: usize = 128;
 /// Number of pages, each of up to 16 messages, in which leases are counted by consumer.
 const HOLDER_ROWS: usize = 8_192;
-
-/// The recent outcomes of a queue's deliveries.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Outcomes {
-    /// Messages acknowledged since the queue was created.
-    pub acknowledged: u64,
-    /// The mean time from a delivery to its acknowledgement, weighted toward recent ones.
-    pub processing_ms: u64,
-    /// For how long consumers have had messages to process, and acknowledged none.
-    pub stalled_ms: u64,
-    /// For how long messages have waited without a consumer; `None` if there never was one.
-    pub unattended_ms: Option<u64>,
-    /// Recent deliveries that failed or were released, with no acknowledgement since.
-    pub failures: u64,
-    /// The time from the first of `failures` to the last.
-    pub failing_ms: u64,
-    /// Messages dropped recently.
-    pub dropped: u64,
-    /// The age of the oldest lease; may be 0 if that is below a minute.
-    pub held_ms: u64,
-    /// The most deliveries of a message that was first delivered over a minute ago.
-    pub attempts: u32,
-    /// The id of that message.
-    pub retried_id: String,
-    /// The increase of a backlog that is five minutes old, and still grows.
-    pub growth: u64,
-}
 
 /// The leases of one consumer.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
