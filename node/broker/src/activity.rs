@@ -28,6 +28,7 @@ mod shares;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, OnceLock, PoisonError};
 
+use kontiki_access::Kind;
 use kontiki_queues::{BreakerState, Counts, Outcomes, QueueSettings};
 use kontiki_shards::NameFilter;
 use kontiki_shards::discards::Reason;
@@ -41,7 +42,7 @@ pub(crate) use self::local::stream_report;
 pub(crate) use self::readers::{GroupUse, LocalReaders};
 use self::sample::Sample;
 pub(crate) use self::sampler::Sampler;
-use crate::services::Services;
+use crate::state::Monitoring;
 
 /// Number of topics that are read from the catalog at a time, so that a long scan does not block
 /// catalog updates.
@@ -176,21 +177,37 @@ pub struct VisibleActivity {
 }
 
 impl VisibleActivity {
-    fn unrestricted(all: Arc<Activity>) -> Self {
-        let [topics, queues, exchanges, subscriptions, groups, transactions] =
-            [(); 6].map(|()| NameFilter::all());
-        let (redacted_subscriptions, redacted) = Default::default();
+    /// Limits `all` to a client's view. `visible` returns the names of some kinds that the client
+    /// may see, and `redact_pattern` removes the name of a hidden topic from a pattern.
+    pub(crate) fn new(
+        all: Arc<Activity>,
+        visible: impl Fn(&'static [Kind]) -> NameFilter,
+        redact_pattern: impl Fn(&mut String),
+    ) -> Self {
+        let redact = |one: &SubscriptionActivity| {
+            let mut pattern = one.pattern.clone();
+            redact_pattern(&mut pattern);
+            (pattern != one.pattern).then(|| {
+                (one.subscription.clone(), SubscriptionActivity { pattern, ..one.clone() })
+            })
+        };
+        let redacted_subscriptions = all.subscriptions.iter().filter_map(redact).collect();
         Self {
             all,
-            topics,
-            queues,
-            exchanges,
-            subscriptions,
+            topics: visible(&[Kind::Topic]),
+            queues: visible(&[Kind::Queue]),
+            exchanges: visible(&[Kind::Exchange]),
+            subscriptions: visible(&[Kind::Subscription]),
             redacted_subscriptions,
-            groups,
-            redacted,
-            transactions,
+            groups: visible(&[Kind::Group]),
+            redacted: OnceLock::new(),
+            transactions: visible(&[Kind::Transaction]),
         }
+    }
+
+    /// Returns the time at which the collection of the statistics began.
+    pub(crate) fn sampled_at(&self) -> Option<Instant> {
+        self.all.sampled_at
     }
 
     /// Whether all figures that findings depend on are known.
@@ -253,10 +270,10 @@ impl VisibleActivity {
 }
 
 /// Returns the discards in a sample, without those of deleted objects.
-fn discards(services: &Services, sample: &Sample) -> BTreeMap<(Reason, String), u64> {
-    let (mut all, catalog) = (sample.discards(), &services.node.catalog);
+fn discards(monitoring: &Monitoring, sample: &Sample) -> BTreeMap<(Reason, String), u64> {
+    let (mut all, catalog) = (sample.discards(), &monitoring.node.catalog);
     all.retain(|(reason, name), _| match reason {
-        Reason::BindingFilter => services.queues.exchange_info(name).is_ok(),
+        Reason::BindingFilter => monitoring.queues.exchange_info(name).is_ok(),
         Reason::Overtaken | Reason::QueueFull | Reason::PolicyDenied => {
             catalog.read(|it| it.topic_named(name).is_some())
         }
@@ -271,10 +288,10 @@ fn discards(services: &Services, sample: &Sample) -> BTreeMap<(Reason, String), 
 impl Activity {
     /// Builds the statistics from the nodes' counters in `now`, and adds names from the catalog.
     /// Rates are computed from the change since `before`.
-    fn from_sample(services: &Services, now: &Sample, before: Option<&Sample>) -> Self {
-        let (time_ms, unresponsive) = (services.node.time_ms(), now.unresponsive.clone());
+    fn from_sample(monitoring: &Monitoring, now: &Sample, before: Option<&Sample>) -> Self {
+        let (time_ms, unresponsive) = (monitoring.node.time_ms(), now.unresponsive.clone());
         let (sampled_at, transactions) = (Some(now.at), now.transactions.clone());
-        let discards = discards(services, now);
+        let discards = discards(monitoring, now);
         let mut activity =
             Self { time_ms, unresponsive, sampled_at, transactions, discards, ..Self::default() };
         let flows = now.flows(before);
@@ -305,19 +322,19 @@ impl Activity {
         };
         let mut after = String::new();
         loop {
-            let last = services.node.catalog.read(|catalog: &Catalog| {
+            let last = monitoring.node.catalog.read(|catalog: &Catalog| {
                 let page = catalog.active_topics_after(&after).take(SCAN_TOPICS);
                 page.inspect(|topic| add(topic)).last().map(|topic| topic.name.clone())
             });
             let Some(last) = last else { break };
             after = last;
         }
-        dead_letters::classify(&services.node, &mut activity.queues, &settings_by_queue);
-        activity.groups = groups::from_sample(services, now, &flows);
-        let shards = services.node.catalog.read(|it| it.cluster().map(Cluster::hashed_shards));
+        dead_letters::classify(&monitoring.node, &mut activity.queues, &settings_by_queue);
+        activity.groups = groups::from_sample(monitoring, now, &flows);
+        let shards = monitoring.node.catalog.read(|it| it.cluster().map(Cluster::hashed_shards));
         activity.has_all_groups =
             shards.is_some_and(|count| (1..=count).all(|shard| now.has_groups_of(shard)));
-        activity.subscriptions = services.node.catalog.read(|catalog| {
+        activity.subscriptions = monitoring.node.catalog.read(|catalog| {
             let mut denied = feeds::denied_feeds(catalog);
             let all = catalog.subscriptions_after("").map(|row| SubscriptionActivity {
                 subscription: row.name.clone(),
@@ -330,12 +347,13 @@ impl Activity {
             });
             all.collect()
         });
-        let mut progress = services.sampler.progress.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut progress =
+            monitoring.sampler.progress.lock().unwrap_or_else(PoisonError::into_inner);
         for one in &mut activity.subscriptions {
             one.delay = progress.observe_subscription(one, now.at);
         }
         drop(progress);
-        shares::add_lag(services, &mut activity, now.at, &flows);
+        shares::add_lag(monitoring, &mut activity, now.at, &flows);
         activity
     }
 }

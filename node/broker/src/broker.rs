@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use kontiki_access::{Authenticator, Client};
@@ -31,7 +32,6 @@ use kontiki_transactions::feeds::Feeds;
 use prometheus_client::registry::Registry;
 use tonic::service::interceptor::InterceptedService;
 
-use crate::activity::Sampler;
 use crate::connections::ConnectionRegistry;
 use crate::counters::{RequestCollector, RequestCounters};
 use crate::dev::{APPLYING_DEFINITIONS, DevNode};
@@ -40,6 +40,10 @@ use crate::limits::{self, LimitGauges, ListenerUsage};
 use crate::peer::PeerService;
 use crate::services::Services;
 use crate::session::{Listener, Session};
+use crate::state::Monitoring;
+
+/// The interval between checks whether the node is ready for the first sample of its history.
+const READY_CHECK: Duration = Duration::from_millis(200);
 
 /// Dependencies and settings for starting a broker.
 pub struct BrokerConfig {
@@ -199,8 +203,8 @@ impl Broker {
             schemas: Schemas::new(&node),
             backups: Backups::new(&node),
             tracking: kontiki_tracking::Tracking::new(&node),
+            monitoring: Monitoring::new(&node, &log, &queues, &groups, &transactions),
             node,
-            connections: OnceLock::new(),
             dev: OnceLock::new(),
             topics,
             log,
@@ -210,10 +214,6 @@ impl Broker {
             events: stores,
             lookups,
             feeds,
-            sampler: Sampler::default(),
-            clients: Default::default(),
-            readers: Default::default(),
-            findings: Default::default(),
             owners: Default::default(),
         });
         services.node.attach(Arc::downgrade(&services) as _);
@@ -230,7 +230,7 @@ impl Broker {
     /// Sets the registry of this node's client connections. It is created before the broker,
     /// because the HTTP listener starts first. Only the first call has an effect.
     pub fn set_connections(&self, registry: ConnectionRegistry) {
-        self.services.connections.get_or_init(|| registry);
+        self.services.monitoring.connections.get_or_init(|| registry);
     }
 
     /// Makes this a node of `kontiki dev`. Only the first call has an effect.
@@ -301,6 +301,20 @@ impl Broker {
     pub fn watch_limits(&self, listeners: Box<dyn ListenerUsage>) -> BoxFuture<'static, ()> {
         let (node, gauges) = (Arc::clone(self.node()), self.limit_gauges.clone());
         Box::pin(limits::run(node, self.auth.clone(), listeners, gauges))
+    }
+
+    /// Enables the history with a memory limit, and returns the task that records it until it is
+    /// dropped. With a limit of 0, the task only updates the findings.
+    pub fn record_history(&self, bytes_max: usize) -> BoxFuture<'static, ()> {
+        self.services.monitoring.enable_history(bytes_max);
+        let broker = self.clone();
+        Box::pin(async move {
+            // Before that, the node's catalog may be out of date.
+            while broker.is_ready().is_err() {
+                tokio::time::sleep(READY_CHECK).await;
+            }
+            broker.services.monitoring.record_history(&broker.cluster).await;
+        })
     }
 
     pub(crate) fn node(&self) -> &Arc<Node> {
@@ -445,7 +459,7 @@ impl Broker {
         self.auth.register(registry);
         registry.register_collector(Box::new(queues.gauges()));
         registry.register_collector(groups.gauges());
-        registry.register_collector(Box::new(self.services.findings.clone()));
+        registry.register_collector(Box::new(self.services.monitoring.findings.clone()));
         registry.register_collector(self.services.schemas.gauges());
         log.collectors().into_iter().for_each(|collector| registry.register_collector(collector));
         registry.register_collector(Box::new(self.cluster.metrics()));

@@ -40,6 +40,7 @@ mod peer;
 mod protocol;
 mod services;
 mod session;
+mod state;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 pub mod topology;

@@ -143,14 +143,14 @@ impl Peer for PeerService {
         &self,
         request: Request<ConnectionQuery>,
     ) -> Result<Response<ConnectionReport>, Status> {
-        Ok(Response::new(self.0.services.report_connections(request.get_ref())))
+        Ok(Response::new(self.0.services.monitoring.report_connections(request.get_ref())))
     }
 
     async fn close_connection(
         &self,
         request: Request<CloseConnectionRequest>,
     ) -> Result<Response<CloseConnectionResponse>, Status> {
-        let was_open = self.0.services.close_own_connection(request.get_ref());
+        let was_open = self.0.services.monitoring.close_own_connection(request.get_ref());
         Ok(Response::new(CloseConnectionResponse { was_open }))
     }
 
@@ -190,10 +190,11 @@ impl Peer for PeerService {
     ) -> Result<Response<Self::ActivityStream>, Status> {
         let objects = request.into_inner().clients_of;
         if !objects.is_empty() {
-            let parts = crate::diagnosis::report_clients(self.0.services.clone(), objects);
+            let parts =
+                crate::diagnosis::report_clients(self.0.services.monitoring.clone(), objects);
             return Ok(Response::new(Box::pin(parts.map(Ok))));
         }
-        let parts = ReceiverStream::new(activity::stream_report(&self.0.services));
+        let parts = ReceiverStream::new(activity::stream_report(&self.0.services.monitoring));
         Ok(Response::new(Box::pin(parts.map(Ok))))
     }
 
@@ -201,7 +202,7 @@ impl Peer for PeerService {
         &self,
         request: Request<HistoryRequest>,
     ) -> Result<Response<HistoryResponse>, Status> {
-        Ok(Response::new(activity::history::export(&self.0.services, request.get_ref())))
+        Ok(Response::new(activity::history::export(&self.0.services.monitoring, request.get_ref())))
     }
 
     type ReadCopyStream = BoxStream<'static, Result<CopyPart, Status>>;

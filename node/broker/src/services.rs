@@ -21,17 +21,13 @@ use kontiki_transactions::Transactions;
 use kontiki_transactions::feeds::Feeds;
 use tokio::time::Instant;
 
-use crate::activity::{LocalReaders, Sampler};
-use crate::connections::ConnectionRegistry;
 use crate::dev::DevNode;
-use crate::diagnosis::{LatestFindings, RecentClients};
 use crate::owners::Owners;
+use crate::state::Monitoring;
 
 /// The services of one node, shared by all sessions.
 pub(crate) struct Services {
     pub(crate) node: Arc<Node>,
-    /// Empty on a node without listeners.
-    pub(crate) connections: OnceLock<ConnectionRegistry>,
     /// Empty unless `kontiki dev` has started the node with a flag that needs it.
     pub(crate) dev: OnceLock<Arc<DevNode>>,
     pub(crate) topics: Arc<Topics>,
@@ -45,10 +41,7 @@ pub(crate) struct Services {
     pub(crate) feeds: Arc<Feeds>,
     pub(crate) schemas: Arc<Schemas>,
     pub(crate) backups: Backups,
-    pub(crate) sampler: Sampler,
-    pub(crate) clients: RecentClients,
-    pub(crate) readers: LocalReaders,
-    pub(crate) findings: LatestFindings,
+    pub(crate) monitoring: Arc<Monitoring>,
     pub(crate) owners: Owners,
 }
 

@@ -20,7 +20,7 @@ use super::missed::{Position, Reading};
 use super::progress::{self, Delay, GroupProgress, Observation};
 use super::readers::Readers;
 use super::sample::Sample;
-use crate::services::Services;
+use crate::state::Monitoring;
 
 /// Timeout for counting the records of all groups. After it, the lag is an [`estimate`].
 const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -98,10 +98,10 @@ fn unread_offsets(
 }
 
 /// Asks the leaders of sparse partitions how many records the groups have not read.
-pub(super) async fn count_backlogs(services: &Services, sample: &mut Sample) {
+pub(super) async fn count_backlogs(monitoring: &Monitoring, sample: &mut Sample) {
     let (keys, ranges): (Vec<(u64, u64)>, Vec<Unread>) =
-        sparse_ranges(&services.node, sample).into_iter().unzip();
-    let backlogs = services.log.backlogs(ranges, Instant::now() + COUNT_TIMEOUT).await;
+        sparse_ranges(&monitoring.node, sample).into_iter().unzip();
+    let backlogs = monitoring.log.backlogs(ranges, Instant::now() + COUNT_TIMEOUT).await;
     for (key, backlog) in keys.into_iter().zip(backlogs) {
         if let Ok(backlog) = backlog {
             sample.backlogs.insert(key, backlog.records);
@@ -135,15 +135,15 @@ fn sparse_ranges(node: &Node, sample: &Sample) -> BTreeMap<(u64, u64), Unread> {
 
 /// Returns the groups in a sample, sorted by name. `flows` is the throughput by topic id.
 pub(super) fn from_sample(
-    services: &Services,
+    monitoring: &Monitoring,
     sample: &Sample,
     flows: &HashMap<u64, Throughput>,
 ) -> Vec<GroupActivity> {
-    let readers = readers(services, sample);
-    let mut progress = services.sampler.progress.lock().unwrap_or_else(PoisonError::into_inner);
+    let readers = readers(monitoring, sample);
+    let mut progress = monitoring.sampler.progress.lock().unwrap_or_else(PoisonError::into_inner);
     progress.begin(sample.at);
     let activity = |report: &Group| {
-        let topics: Vec<TopicLag> = services.node.catalog.read(|catalog| {
+        let topics: Vec<TopicLag> = monitoring.node.catalog.read(|catalog| {
             let lag = |one| {
                 let lag = topic_lag(catalog, sample, flows, (report, one), &mut progress)?;
                 let topic = catalog.topic_named(&lag.topic)?;
@@ -166,9 +166,9 @@ pub(super) fn from_sample(
     // Every node follows all groups, but the counters of the nodes must add up. During an election,
     // each keeps the count, in case it becomes the leader.
     let unreported = &mut progress.missed.unreported;
-    let leader = services.node.router.leader(ShardId::CATALOG);
-    if services.node.raft.shard(ShardId::CATALOG).is_some_and(|it| is_ready_leader(&it)) {
-        services.node.discards.count(Reason::GroupMissed, std::mem::take(unreported));
+    let leader = monitoring.node.router.leader(ShardId::CATALOG);
+    if monitoring.node.raft.shard(ShardId::CATALOG).is_some_and(|it| is_ready_leader(&it)) {
+        monitoring.node.discards.count(Reason::GroupMissed, std::mem::take(unreported));
     } else if leader.is_some_and(|node| !sample.unresponsive.contains(&node.0)) {
         *unreported = 0;
     }
@@ -189,11 +189,11 @@ fn positions(sample: &Sample, topic: &Topic, report: &GroupTopic) -> Vec<(u64, P
 }
 
 /// Returns the clients in a sample; `None` if some may be missing.
-fn readers<'a>(services: &Services, sample: &'a Sample) -> Option<Readers<'a>> {
-    let mut readers = sample.has_all_readers(services).then(|| Readers::new(sample.readers()))?;
+fn readers<'a>(monitoring: &Monitoring, sample: &'a Sample) -> Option<Readers<'a>> {
+    let mut readers = sample.has_all_readers(monitoring).then(|| Readers::new(sample.readers()))?;
     for group in sample.groups().filter(|group| group.members > 0) {
         for report in group.topics.iter().filter(|report| !report.is_former) {
-            let found = services.node.catalog.read(|catalog| {
+            let found = monitoring.node.catalog.read(|catalog| {
                 catalog.topic_named(&report.topic).map(|topic| positions(sample, topic, report))
             });
             for (id, position) in found.into_iter().flatten() {

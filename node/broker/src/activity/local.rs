@@ -19,7 +19,7 @@ use kontiki_storage::id::PartitionId;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use crate::services::Services;
+use crate::state::Monitoring;
 
 /// Number of partitions read from storage at a time.
 const PAGE_SIZE: usize = 250;
@@ -32,12 +32,12 @@ const BUFFERED_PARTS: usize = 4;
 
 /// Streams a report of this node's traffic and partitions in chunks, until it is complete or the
 /// receiver is dropped.
-pub(crate) fn stream_report(services: &Arc<Services>) -> mpsc::Receiver<ActivityPart> {
+pub(crate) fn stream_report(monitoring: &Arc<Monitoring>) -> mpsc::Receiver<ActivityPart> {
     let (parts, receiver) = mpsc::channel(BUFFERED_PARTS);
-    let services = Arc::clone(services);
+    let monitoring = Arc::clone(monitoring);
     kontiki_shards::spawn_for_request(async move {
         // An error only means that the receiver was dropped.
-        let _ = send_report(&services, &parts).await;
+        let _ = send_report(&monitoring, &parts).await;
     });
     receiver
 }
@@ -49,11 +49,11 @@ fn busy_us(since: Instant) -> u32 {
     u32::try_from(since.elapsed().as_micros()).unwrap_or(u32::MAX)
 }
 
-async fn send_report(services: &Services, parts: &mpsc::Sender<ActivityPart>) -> SendResult {
+async fn send_report(monitoring: &Monitoring, parts: &mpsc::Sender<ActivityPart>) -> SendResult {
     let started = Instant::now();
-    let lags = services.log.subscription_lags();
-    let mut discards = services.node.discards.recent();
-    services.node.catalog.read(|catalog| {
+    let lags = monitoring.log.subscription_lags();
+    let mut discards = monitoring.node.discards.recent();
+    monitoring.node.catalog.read(|catalog| {
         for (id, lag) in lags.iter().filter(|(_, lag)| lag.recently_missed > 0) {
             let name = catalog.subscription(*id).map(|row| row.name.clone());
             discards.extend(name.map(|it| (Reason::SubscriptionMissed, it, lag.recently_missed)));
@@ -69,9 +69,9 @@ async fn send_report(services: &Services, parts: &mpsc::Sender<ActivityPart>) ->
         records: lag.records,
         oldest_ms: lag.oldest_ms.unwrap_or(0),
     });
-    let (subscriptions, attached) = (lag.collect(), services.log.attached());
-    let (traffic, readers) = (traffic(services), super::readers::report(services));
-    let has_transactions = services.node.led_shards().iter().any(|shard| {
+    let (subscriptions, attached) = (lag.collect(), monitoring.log.attached());
+    let (traffic, readers) = (traffic(monitoring), super::readers::report(monitoring));
+    let has_transactions = monitoring.node.led_shards().iter().any(|shard| {
         let (view, space) = shard.view();
         transaction_rows::totals(view.as_ref(), space).is_ok_and(|totals| totals.unfinished > 0)
     });
@@ -86,11 +86,11 @@ async fn send_report(services: &Services, parts: &mpsc::Sender<ActivityPart>) ->
     for chunk in traffic.chunks(TOPICS_PER_PART) {
         parts.send(ActivityPart { traffic: chunk.to_vec(), ..ActivityPart::default() }).await?;
     }
-    for shard in services.node.led_shards() {
+    for shard in monitoring.node.led_shards() {
         let mut after = None;
         loop {
             let started = Instant::now();
-            let (partitions, last) = match read_page(services, &shard, after) {
+            let (partitions, last) = match read_page(monitoring, &shard, after) {
                 Ok(page) => page,
                 Err(error) => {
                     tracing::debug!(shard = %shard.id(), %error, "failed to read partitions");
@@ -105,20 +105,20 @@ async fn send_report(services: &Services, parts: &mpsc::Sender<ActivityPart>) ->
             after = last;
             tokio::task::yield_now().await;
         }
-        send_groups(services, &shard, parts).await?;
+        send_groups(monitoring, &shard, parts).await?;
     }
     Ok(())
 }
 
 async fn send_groups(
-    services: &Services,
+    monitoring: &Monitoring,
     shard: &Shard,
     parts: &mpsc::Sender<ActivityPart>,
 ) -> SendResult {
     let mut after = String::new();
     loop {
         let started = Instant::now();
-        let page = match services.groups.stored_positions(shard, &after) {
+        let page = match monitoring.groups.stored_positions(shard, &after) {
             Ok(page) => page,
             Err(error) => {
                 tracing::debug!(shard = %shard.id(), %error, "failed to read groups");
@@ -159,9 +159,9 @@ fn group_report(stored: StoredPositions) -> Group {
     Group { group, members, is_rebalancing, topics: topics.collect() }
 }
 
-fn traffic(services: &Services) -> Vec<Traffic> {
-    let topics = services.log.traffic();
-    let mut all: Vec<Traffic> = services.node.catalog.read(|catalog| {
+fn traffic(monitoring: &Monitoring) -> Vec<Traffic> {
+    let topics = monitoring.log.traffic();
+    let mut all: Vec<Traffic> = monitoring.node.catalog.read(|catalog| {
         let known = topics.into_iter().filter_map(|(name, counters)| {
             Some(Traffic {
                 topic: catalog.topic_named(&name)?.topic.0,
@@ -173,7 +173,7 @@ fn traffic(services: &Services) -> Vec<Traffic> {
         });
         known.collect()
     });
-    all.extend(services.queues.traffic().into_iter().map(|(queue, [bytes_in, bytes_out])| {
+    all.extend(monitoring.queues.traffic().into_iter().map(|(queue, [bytes_in, bytes_out])| {
         Traffic { topic: queue.0, bytes_in, bytes_out, ..Traffic::default() }
     }));
     all
@@ -181,7 +181,7 @@ fn traffic(services: &Services) -> Vec<Traffic> {
 
 /// Reads a shard's next page of partitions. Also returns the last id if more may follow.
 fn read_page(
-    services: &Services,
+    monitoring: &Monitoring,
     shard: &Shard,
     after: Option<PartitionId>,
 ) -> Result<(Vec<Partition>, Option<PartitionId>), Error> {
@@ -193,10 +193,10 @@ fn read_page(
     for (id, state) in found.iter().filter(|(_, state)| state.is_live()) {
         let mut queue = None;
         if state.kind.queue().is_some()
-            && let Some(found) = services.queues.measure(shard, *id, state)?
+            && let Some(found) = monitoring.queues.measure(shard, *id, state)?
             && !found.state.consumers.is_closed
         {
-            let outcomes = services.queues.outcomes(shard, (*id, state), &found.counts)?;
+            let outcomes = monitoring.queues.outcomes(shard, (*id, state), &found.counts)?;
             queue = Some(queue_report(&found, outcomes));
         }
         let end_offset = Some(state.log_end_offset.0);

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use kontiki_proto::node::activity_part::Reader;
 
-use crate::services::Services;
+use crate::state::Monitoring;
 
 /// Maximum number of noted groups of one connection, and the maximum length of their names.
 const GROUPS_MAX: usize = 256;
@@ -59,7 +59,7 @@ impl Connection {
         }
     }
 
-    fn report(&mut self, services: &Services, client: String) -> Reader {
+    fn report(&mut self, monitoring: &Monitoring, client: String) -> Reader {
         let named = |uses: &[GroupUse]| {
             self.groups.iter().filter(|it| uses.contains(it.1)).map(|it| it.0.clone()).collect()
         };
@@ -70,7 +70,7 @@ impl Connection {
             queried_groups: named(&[GroupUse::Query]),
             ..Reader::default()
         };
-        services.node.catalog.read(|catalog| {
+        monitoring.node.catalog.read(|catalog| {
             self.offsets.retain(|name, offsets| {
                 let Some(topic) = catalog.topic_named(name) else { return false };
                 for (number, offset) in &*offsets {
@@ -110,15 +110,15 @@ impl LocalReaders {
 }
 
 /// Returns this node's open connections, and forgets the others.
-pub(super) fn report(services: &Services) -> Vec<Reader> {
+pub(super) fn report(monitoring: &Monitoring) -> Vec<Reader> {
     // A connection that opens after this copy is not mistaken for a closed one.
-    let noted: Vec<_> = services.readers.0.iter().flat_map(|it| lock(it).clone()).collect();
-    let mut clients = services.connections.get().map(|it| it.clients()).unwrap_or_default();
+    let noted: Vec<_> = monitoring.readers.0.iter().flat_map(|it| lock(it).clone()).collect();
+    let mut clients = monitoring.connections.get().map(|it| it.clients()).unwrap_or_default();
     let mut reports = Vec::new();
     for (address, connection) in noted {
         match clients.remove(&address.to_string()) {
-            Some(client) => reports.push(lock(&connection).report(services, client)),
-            None => _ = lock(services.readers.stripe(address)).remove(&address),
+            Some(client) => reports.push(lock(&connection).report(monitoring, client)),
+            None => _ = lock(monitoring.readers.stripe(address)).remove(&address),
         }
     }
     reports

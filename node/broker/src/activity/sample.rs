@@ -22,7 +22,7 @@ use tokio::time::Instant;
 pub(super) use self::change::Change;
 use super::missed::Expired;
 use super::{QueueStats, Throughput, groups, stream_report};
-use crate::services::Services;
+use crate::state::Monitoring;
 
 /// Timeout for a peer's whole report. With many queues, a report takes a few hundred ms.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -116,26 +116,26 @@ impl Sample {
     }
 
     /// Collects the reports of all nodes.
-    pub(super) async fn collect(services: &Arc<Services>) -> Self {
+    pub(super) async fn collect(monitoring: &Arc<Monitoring>) -> Self {
         let at = Instant::now();
-        let nodes: Vec<NodeId> = services.node.catalog.read(|catalog| {
+        let nodes: Vec<NodeId> = monitoring.node.catalog.read(|catalog| {
             let members = catalog.nodes().filter(|node| node.state != NodeState::Removed);
             members.map(|node| node.spec.node).collect()
         });
         let pending = nodes.into_iter().map(|node| async move {
-            if node == services.node.id {
-                return (node.0, local_report(services).await, true);
+            if node == monitoring.node.id {
+                return (node.0, local_report(monitoring).await, true);
             }
             let mut report = NodeReport::default();
             let fetched =
-                tokio::time::timeout(REPORT_TIMEOUT, fetch_report(services, node, &mut report));
+                tokio::time::timeout(REPORT_TIMEOUT, fetch_report(monitoring, node, &mut report));
             let is_complete = fetched.await.is_ok_and(|done| done.is_some());
             (node.0, report, is_complete)
         });
         let mut sample = Self::from_reports(at, join_all(pending).await);
-        Box::pin(groups::count_backlogs(services, &mut sample)).await;
+        Box::pin(groups::count_backlogs(monitoring, &mut sample)).await;
         if sample.reports.values().any(|report| report.has_transactions) {
-            let oldest = services.transactions.oldest(&NameFilter::all()).await;
+            let oldest = monitoring.transactions.oldest(&NameFilter::all()).await;
             sample.transactions = oldest.unwrap_or_default();
         }
         sample
@@ -282,8 +282,8 @@ impl Sample {
     }
 
     /// Whether [`readers`](Self::readers) covers every node that clients are likely to reach.
-    pub(super) fn has_all_readers(&self, services: &Services) -> bool {
-        !self.unresponsive.iter().any(|node| services.node.raft.reachable(NodeId(*node)))
+    pub(super) fn has_all_readers(&self, monitoring: &Monitoring) -> bool {
+        !self.unresponsive.iter().any(|node| monitoring.node.raft.reachable(NodeId(*node)))
     }
 
     /// Returns the recent discards of all nodes, by reason and object.
@@ -329,8 +329,8 @@ impl Sample {
     }
 }
 
-async fn local_report(services: &Arc<Services>) -> NodeReport {
-    let (mut report, mut parts) = (NodeReport::default(), stream_report(services));
+async fn local_report(monitoring: &Arc<Monitoring>) -> NodeReport {
+    let (mut report, mut parts) = (NodeReport::default(), stream_report(monitoring));
     while let Some(part) = parts.recv().await {
         report.add(part);
     }
@@ -338,11 +338,15 @@ async fn local_report(services: &Arc<Services>) -> NodeReport {
 }
 
 /// Fills `report` from a peer. `None` if the peer is unreachable or too old to support the request.
-async fn fetch_report(services: &Services, node: NodeId, report: &mut NodeReport) -> Option<()> {
-    if !services.node.raft.reachable(node) {
+async fn fetch_report(
+    monitoring: &Monitoring,
+    node: NodeId,
+    report: &mut NodeReport,
+) -> Option<()> {
+    if !monitoring.node.raft.reachable(node) {
         return None;
     }
-    let mut client = services.node.router.peer(node)?;
+    let mut client = monitoring.node.router.peer(node)?;
     let pending = tokio::time::timeout(IDLE_TIMEOUT, client.activity(ActivityRequest::default()))
         .await
         .ok()?;

@@ -11,7 +11,7 @@ use super::Activity;
 use super::progress::GroupProgress;
 use super::sample::Sample;
 use crate::history::Store;
-use crate::services::Services;
+use crate::state::Monitoring;
 
 /// Minimum interval between two samples of the activity statistics.
 const INTERVAL_MIN: Duration = Duration::from_secs(2);
@@ -96,7 +96,7 @@ impl Sampler {
     }
 }
 
-impl Services {
+impl Monitoring {
     /// Returns the node's latest activity statistics, and starts collecting them if necessary.
     pub(crate) async fn activity(self: &Arc<Self>) -> Arc<Activity> {
         let mut latest = self.sampler.latest.subscribe();
@@ -124,28 +124,28 @@ impl Services {
     }
 }
 
-async fn run_sampler(services: Arc<Services>) {
+async fn run_sampler(monitoring: Arc<Monitoring>) {
     let mut before: Option<Sample> = None;
     loop {
-        let sample = Sample::collect(&services).await;
+        let sample = Sample::collect(&monitoring).await;
         let started = Instant::now();
-        let activity = Activity::from_sample(&services, &sample, before.as_ref());
+        let activity = Activity::from_sample(&monitoring, &sample, before.as_ref());
         let cost = sample.busy + started.elapsed();
         let idle = (cost * IDLE_RATIO).min(INTERVAL_MAX);
         let pause =
             if before.is_none() { FIRST_INTERVAL.max(idle / 4) } else { INTERVAL_MIN.max(idle) };
-        services.sampler.latest.send_replace(Some(Arc::new(activity)));
+        monitoring.sampler.latest.send_replace(Some(Arc::new(activity)));
         before = Some(sample);
         let woken = async {
             tokio::time::sleep(FIRST_INTERVAL.max(cost * WOKEN_IDLE_RATIO)).await;
-            services.sampler.wakeup.notified().await;
+            monitoring.sampler.wakeup.notified().await;
         };
         tokio::select! {
             () = woken => {}
             () = tokio::time::sleep(pause) => {}
-            () = services.node.stopped() => return,
+            () = monitoring.node.stopped() => return,
         }
-        if services.sampler.stop_if_idle() {
+        if monitoring.sampler.stop_if_idle() {
             return;
         }
     }

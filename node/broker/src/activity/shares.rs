@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::progress::{Observation, Unread};
 use super::{Activity, Throughput, TopicLag, groups};
-use crate::services::Services;
+use crate::state::Monitoring;
 
 /// A group's records in one topic.
 struct Backlog {
@@ -23,7 +23,7 @@ struct Backlog {
 
 /// Adds the topics of share groups to `activity`, which must be complete otherwise.
 pub(super) fn add_lag(
-    services: &Services,
+    monitoring: &Monitoring,
     activity: &mut Activity,
     at: Instant,
     flows: &HashMap<u64, Throughput>,
@@ -32,7 +32,8 @@ pub(super) fn add_lag(
     let is_share = |name: &str| name.starts_with(SharePartition::PREFIX);
     for feed in activity.subscriptions.iter_mut().filter(|it| is_share(&it.subscription)) {
         let name = &feed.subscription;
-        let share = services.node.catalog.read(|it| it.subscription_named(name)?.share().cloned());
+        let share =
+            monitoring.node.catalog.read(|it| it.subscription_named(name)?.share().cloned());
         let queue = activity.queues.binary_search_by(|it| it.queue.cmp(name));
         let (Some(SharePartition { group, at, .. }), Ok(queue)) = (share, queue) else { continue };
         let queue = &activity.queues[queue];
@@ -51,7 +52,7 @@ pub(super) fn add_lag(
             backlog.unfetched = backlog.unfetched.max((time, at.partition));
         }
     }
-    let mut progress = services.sampler.progress.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut progress = monitoring.sampler.progress.lock().unwrap_or_else(PoisonError::into_inner);
     for ((name, topic, id), Backlog { lag, stalled, unfetched }) in backlogs {
         let Ok(group) = activity.groups.binary_search_by(|it| it.group.cmp(&name)) else {
             continue;

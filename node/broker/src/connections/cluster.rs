@@ -12,7 +12,7 @@ use kontiki_storage::id::NodeId;
 use tokio::time::timeout;
 
 use super::query;
-use crate::services::Services;
+use crate::state::Monitoring;
 
 /// Time allowed for another node's response. A list does not wait longer for a stalled node.
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(1_500);
@@ -32,7 +32,7 @@ pub struct ConnectionList {
     pub unresponsive: Vec<u32>,
 }
 
-impl Services {
+impl Monitoring {
     /// Answers a query with this node's connections.
     pub(crate) fn report_connections(&self, query: &ConnectionQuery) -> ConnectionReport {
         let report = |registry| query::report(registry, self.node.id.0, query);

@@ -21,7 +21,7 @@ use tokio::time::timeout;
 
 use super::symptom::Evidence;
 use super::{Finding, FindingKind};
-use crate::services::Services;
+use crate::state::Monitoring;
 
 /// After this time, findings are returned without the clients of a node or group.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -72,14 +72,14 @@ impl fmt::Display for ClientInfo {
 
 /// Streams this node's knowledge of the clients of `objects`, with one part for each.
 pub(crate) fn report_clients(
-    services: Arc<Services>,
+    monitoring: Arc<Monitoring>,
     objects: Vec<Object>,
 ) -> BoxStream<'static, ActivityPart> {
     let report = move |(index, Object { kind, name })| {
         let kind = Kind::named(&kind);
-        let clients = kind.map(|kind| services.clients.report(kind, &name)).unwrap_or_default();
+        let clients = kind.map(|kind| monitoring.clients.report(kind, &name)).unwrap_or_default();
         let leases =
-            kind.filter(|it| *it == Kind::Queue).and_then(|_| services.queues.holders(&name));
+            kind.filter(|it| *it == Kind::Queue).and_then(|_| monitoring.queues.holders(&name));
         let holders = leases.into_iter().flatten();
         let holders =
             holders.map(|(key, it)| Holder { key, leased: it.leased, since_ms: it.since_ms });
@@ -93,17 +93,17 @@ pub(crate) fn report_clients(
 }
 
 async fn ask(
-    services: &Arc<Services>,
+    monitoring: &Arc<Monitoring>,
     node: NodeId,
     clients_of: Vec<Object>,
 ) -> Option<Vec<ActivityPart>> {
-    if node == services.node.id {
-        return Some(report_clients(Arc::clone(services), clients_of).collect().await);
+    if node == monitoring.node.id {
+        return Some(report_clients(Arc::clone(monitoring), clients_of).collect().await);
     }
-    if clients_of.is_empty() || !services.node.raft.reachable(node) {
+    if clients_of.is_empty() || !monitoring.node.raft.reachable(node) {
         return None;
     }
-    let mut peer = services.node.router.peer(node)?;
+    let mut peer = monitoring.node.router.peer(node)?;
     let mut parts = peer.activity(ActivityRequest { clients_of }).await.ok()?.into_inner();
     let mut all = Vec::new();
     while let Some(part) = parts.message().await.ok()? {
@@ -113,11 +113,11 @@ async fn ask(
 }
 
 /// Returns the clients of each object, on all nodes.
-async fn collect(services: &Arc<Services>, objects: Vec<Object>) -> Vec<Vec<ClientInfo>> {
+async fn collect(monitoring: &Arc<Monitoring>, objects: Vec<Object>) -> Vec<Vec<ClientInfo>> {
     let nodes: Vec<NodeId> =
-        services.node.catalog.read(|catalog| catalog.nodes().map(|it| it.spec.node).collect());
+        monitoring.node.catalog.read(|catalog| catalog.nodes().map(|it| it.spec.node).collect());
     let asked =
-        nodes.into_iter().map(|node| timeout(TIMEOUT, ask(services, node, objects.clone())));
+        nodes.into_iter().map(|node| timeout(TIMEOUT, ask(monitoring, node, objects.clone())));
     let parts = join_all(asked).await.into_iter().flatten().flatten().flatten();
     let mut all = vec![Clients::default(); objects.len()];
     for Clients { index, clients, holders } in parts.flat_map(|part| part.clients) {
@@ -167,20 +167,20 @@ fn object(kind: Kind, name: &str) -> Object {
 }
 
 /// Returns the consumers of a queue that are connected, hold leases or have just received.
-pub(crate) async fn queue_consumers(services: &Arc<Services>, queue: &str) -> Vec<ClientInfo> {
-    let mut all = collect(services, vec![object(Kind::Queue, queue)]).await.concat();
-    let now_ms = services.node.time_ms();
+pub(crate) async fn queue_consumers(monitoring: &Arc<Monitoring>, queue: &str) -> Vec<ClientInfo> {
+    let mut all = collect(monitoring, vec![object(Kind::Queue, queue)]).await.concat();
+    let now_ms = monitoring.node.time_ms();
     all.retain(|it| it.is_current(now_ms));
     all
 }
 
 /// Sets the clients of findings.
-pub(crate) async fn name_clients(services: &Arc<Services>, findings: &mut [Finding]) {
+pub(crate) async fn name_clients(monitoring: &Arc<Monitoring>, findings: &mut [Finding]) {
     let (mut groups, mut others, mut objects) = (Vec::new(), Vec::new(), Vec::new());
     for finding in findings {
         let kind = finding.symptom.kind;
         if matches!(kind, FindingKind::GroupStalled | FindingKind::GroupBehind) {
-            groups.push(timeout(TIMEOUT, name_members(services, finding)));
+            groups.push(timeout(TIMEOUT, name_members(monitoring, finding)));
         } else if !matches!(kind, FindingKind::Stuck | FindingKind::MissingTarget) {
             objects.push(if let Evidence::Unfinished { name, .. } = &finding.symptom.evidence {
                 object(kind.object(), name)
@@ -190,8 +190,8 @@ pub(crate) async fn name_clients(services: &Arc<Services>, findings: &mut [Findi
             others.push(finding);
         }
     }
-    let (_, found) = join(join_all(groups), collect(services, objects)).await;
-    let now_ms = services.node.time_ms();
+    let (_, found) = join(join_all(groups), collect(monitoring, objects)).await;
+    let now_ms = monitoring.node.time_ms();
     for (finding, mut clients) in others.into_iter().zip(found) {
         let kind = finding.symptom.kind;
         let is_queue = kind.object() == Kind::Queue;
@@ -223,12 +223,14 @@ fn omit_restarts(clients: &mut Vec<ClientInfo>) {
 }
 
 /// Names the owner of a group's stalled partition, or else the first members.
-async fn name_members(services: &Services, finding: &mut Finding) {
-    let Ok(group) = services.groups.describe(&finding.name, Routing::Forward).await else { return };
+async fn name_members(monitoring: &Monitoring, finding: &mut Finding) {
+    let Ok(group) = monitoring.groups.describe(&finding.name, Routing::Forward).await else {
+        return;
+    };
     let mut members = group.members;
     if let Evidence::Uncommitted { topic, partition, .. } = &finding.symptom.evidence {
         let stalled = (topic.clone(), *partition);
-        members.retain(|member| services.groups.partitions_of(member).contains(&stalled));
+        members.retain(|member| monitoring.groups.partitions_of(member).contains(&stalled));
     }
     let first = members.into_iter().take(NAMED_MAX);
     finding.clients = first.map(|it| ClientInfo::new(it.info.client, it.info.host)).collect();

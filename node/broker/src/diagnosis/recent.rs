@@ -15,8 +15,6 @@ use kontiki_access::Kind;
 use kontiki_proto::node::activity_part::Client;
 use kontiki_queues::{Attachment, polling_key};
 
-use crate::session::Protocol;
-
 const CLIENTS_MAX: usize = 16;
 const OBJECTS_MAX: usize = 2_048;
 /// Requests are noted before they are validated. No valid name is longer.
@@ -30,7 +28,7 @@ const FINGERPRINT_SLOTS: u64 = 4_096;
 pub(crate) struct Visitor<'a> {
     pub(crate) name: &'a str,
     pub(crate) address: Option<SocketAddr>,
-    pub(crate) protocol: Protocol,
+    pub(crate) protocol: &'static str,
     pub(crate) attachment: Option<&'a Arc<Attachment>>,
     pub(crate) now_ms: i64,
 }
@@ -38,7 +36,7 @@ pub(crate) struct Visitor<'a> {
 struct Entry {
     name: String,
     address: Option<SocketAddr>,
-    protocol: Protocol,
+    protocol: &'static str,
     attachment: Option<Weak<Attachment>>,
     seen_ms: i64,
 }
@@ -55,7 +53,7 @@ impl Entry {
         Client {
             name: self.name.clone(),
             address: self.address.map(|it| it.to_string()).unwrap_or_default(),
-            protocol: self.protocol.name().to_owned(),
+            protocol: self.protocol.to_owned(),
             key: if polls { polling_key(&self.name) } else { key },
             is_attached: attachment.is_some_and(|it| !it.is_detached()),
             seen_ms: self.seen_ms,
@@ -165,7 +163,7 @@ mod tests {
 
     #[test]
     fn a_polling_client_is_noted_once_per_second() {
-        let (recent, protocol) = (RecentClients::default(), Protocol::Sqs);
+        let (recent, protocol) = (RecentClients::default(), "sqs");
         for (port, now_ms) in [(1, 0), (1, 900), (2, 901), (1, 1_000), (1, 1_900)] {
             let address = Some(SocketAddr::from(([127, 0, 0, 1], port)));
             let visitor = Visitor { name: "", address, protocol, attachment: None, now_ms };
@@ -179,8 +177,7 @@ mod tests {
     fn memory_is_bounded_and_connected_consumers_are_kept() {
         let (recent, connected) = (RecentClients::default(), Attachment::new("q", "c", 0, false));
         let record = |queue: &str, name: &str, attachment, now_ms| {
-            let visitor =
-                Visitor { name, address: None, protocol: Protocol::Grpc, attachment, now_ms };
+            let visitor = Visitor { name, address: None, protocol: "grpc", attachment, now_ms };
             recent.record(Kind::Queue, queue, &visitor);
         };
         record("q", "connected", Some(&connected), 0);

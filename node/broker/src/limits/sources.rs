@@ -8,15 +8,14 @@ use kontiki_raft::Shard;
 use kontiki_shards::Node;
 use kontiki_shards::options::TransactionOptions;
 use kontiki_state::catalog::{
-    BINDINGS_MAX, Catalog, Component, EXCHANGES_MAX, PartitionRef, Topic, schemas,
+    BINDINGS_MAX, Catalog, Component, EXCHANGES_MAX, PartitionRef, SharePartition, Topic, schemas,
 };
 use kontiki_state::partition::transaction::OPEN_MAX;
 use kontiki_state::{group, partition, queue, transaction};
 use kontiki_storage::id::{PartitionId, ShardId};
+use kontiki_transactions::feeds::PERSISTENT_PREFIX;
 
 use super::{Limit, ListenerUsage, Survey};
-use crate::SharePartition;
-use crate::feeds::PERSISTENT_PREFIX;
 
 /// Number of partitions that are handled before other tasks can run.
 const PAGE_PARTITIONS: usize = 256;

@@ -1,14 +1,14 @@
 //! Statistics that the console polls. Objects that the client may not see are omitted instead of
 //! causing a denial, so an open page does not fill the audit log.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use kontiki_access::{Kind, Right, Scope};
 use kontiki_cluster::ClusterDescription;
 use kontiki_cluster::backup::BackupStatus;
 use kontiki_shards::{Error, boxed};
 
-use crate::activity::{Activity, SubscriptionActivity, VisibleActivity};
+use crate::activity::{Activity, VisibleActivity};
 use crate::counters::Verb;
 use crate::session::Session;
 
@@ -52,32 +52,11 @@ impl Session {
     pub async fn activity(&self) -> Result<VisibleActivity, Error> {
         let admitted = self.caller.admit_client();
         self.caller.finish(Verb::Activity, admitted)?;
-        Ok(self.visible_activity(self.services.activity().await))
+        Ok(self.visible_activity(self.services.monitoring.activity().await))
     }
 
     pub(super) fn visible_activity(&self, all: Arc<Activity>) -> VisibleActivity {
-        let visible = |kinds| self.caller.visible(Right::Describe, kinds);
-        let (topics, queues) = (visible(&[Kind::Topic]), visible(&[Kind::Queue]));
-        let subscriptions = visible(&[Kind::Subscription]);
-        let (groups, redacted) = (visible(&[Kind::Group]), OnceLock::new());
-        let redact = |one: &SubscriptionActivity| {
-            let mut pattern = one.pattern.clone();
-            self.redact_pattern(&mut pattern);
-            (pattern != one.pattern).then(|| {
-                (one.subscription.clone(), SubscriptionActivity { pattern, ..one.clone() })
-            })
-        };
-        let redacted_subscriptions = all.subscriptions.iter().filter_map(redact).collect();
-        VisibleActivity {
-            all,
-            topics,
-            queues,
-            exchanges: visible(&[Kind::Exchange]),
-            subscriptions,
-            redacted_subscriptions,
-            groups,
-            redacted,
-            transactions: visible(&[Kind::Transaction]),
-        }
+        let visible = |kinds: &'static [Kind]| self.caller.visible(Right::Describe, kinds);
+        VisibleActivity::new(all, visible, |pattern| self.redact_pattern(pattern))
     }
 }

@@ -44,7 +44,7 @@ impl Session {
         if !nodes.contains(&self.node()) {
             nodes.push(self.node());
         }
-        let list = self.services.list_connections(nodes, &query).await;
+        let list = self.services.monitoring.list_connections(nodes, &query).await;
         call.finish(Ok(list))
     }
 
@@ -57,7 +57,7 @@ impl Session {
         let detail = || format!("node={node} id={id}");
         let call = self.caller.start_with(Verb::CloseConnection, address, detail)?;
         let request = CloseConnectionRequest { id, address: address.to_owned() };
-        let result = self.services.close_connection(NodeId(node), request).await;
+        let result = self.services.monitoring.close_connection(NodeId(node), request).await;
         call.finish(result)
     }
 }

@@ -39,12 +39,12 @@ impl Session {
         }
         let started = Instant::now();
         let (activity, is_current) = loop {
-            let activity = self.visible_activity(self.services.activity().await);
-            let is_current = activity.all.sampled_at >= Some(started) && activity.is_complete();
+            let activity = self.visible_activity(self.services.monitoring.activity().await);
+            let is_current = activity.sampled_at() >= Some(started) && activity.is_complete();
             if is_current || started.elapsed() >= COMPLETE_WAIT {
                 break (activity, is_current);
             }
-            self.services.sampler.wake();
+            self.services.monitoring.sampler.wake();
             sleep(COMPLETE_CHECK).await;
         };
         let has_match = query.has_match(&activity);
@@ -64,8 +64,8 @@ impl Session {
 
     /// Like [`diagnose`](Self::diagnose), from statistics that the client has already requested.
     pub async fn findings(&self, activity: &VisibleActivity, query: &Query<'_>) -> Diagnosis {
-        let mut found = self.services.findings.select(activity, query);
-        Box::pin(diagnosis::name_clients(&self.services, &mut found.findings)).await;
+        let mut found = self.services.monitoring.findings.select(activity, query);
+        Box::pin(diagnosis::name_clients(&self.services.monitoring, &mut found.findings)).await;
         found
     }
 
@@ -85,7 +85,9 @@ impl Session {
     pub async fn queue_consumers(&self, queue: &str) -> Result<Vec<ClientInfo>, Error> {
         let call = self.caller.start(Verb::DescribeQueue, queue)?;
         let call = call.ensure(self.services.queues.queue(queue).map(drop))?;
-        call.finish(Ok(Box::pin(diagnosis::queue_consumers(&self.services, queue)).await))
+        call.finish(
+            Ok(Box::pin(diagnosis::queue_consumers(&self.services.monitoring, queue)).await),
+        )
     }
 
     /// Notes the client of a receive. A connected consumer is noted only once.
@@ -94,13 +96,13 @@ impl Session {
         if attachment.is_none_or(|it| it.mark_listed()) {
             let name = receive.recipient.name.as_deref().unwrap_or(&receive.consumer);
             let visitor = Visitor { name, attachment, ..self.visitor() };
-            self.services.clients.record(Kind::Queue, &receive.queue, &visitor);
+            self.services.monitoring.clients.record(Kind::Queue, &receive.queue, &visitor);
         }
     }
 
     /// Notes that the client uses a group, a subscription or a transaction.
     pub(super) fn record_client(&self, kind: Kind, object: &str) {
-        self.services.clients.record(kind, object, &self.visitor());
+        self.services.monitoring.clients.record(kind, object, &self.visitor());
         if kind == Kind::Group {
             self.record_group(object, GroupUse::Member);
         }
@@ -113,11 +115,11 @@ impl Session {
     }
 
     pub(super) fn record_group(&self, group: &str, how: GroupUse) {
-        self.services.readers.note(self.address, |it| it.use_group(group, how));
+        self.services.monitoring.readers.note(self.address, |it| it.use_group(group, how));
     }
 
     fn visitor(&self) -> Visitor<'static> {
-        let (address, protocol) = (self.address, self.caller.protocol);
+        let (address, protocol) = (self.address, self.caller.protocol.name());
         Visitor { name: "", address, protocol, attachment: None, now_ms: self.time_ms() }
     }
 }

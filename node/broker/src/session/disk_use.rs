@@ -36,10 +36,10 @@ impl Session {
             return cluster;
         }
         let deadline = Instant::now() + SAMPLE_WAIT;
-        let mut activity = self.services.activity().await;
+        let mut activity = self.services.monitoring.activity().await;
         while lacks_sizes(&activity) && Instant::now() < deadline {
             sleep(SAMPLE_CHECK).await;
-            activity = self.services.activity().await;
+            activity = self.services.monitoring.activity().await;
         }
         let largest = self.largest_without_retention(&self.visible_activity(activity));
         if !largest.is_empty() {

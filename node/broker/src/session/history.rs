@@ -48,7 +48,7 @@ impl Session {
             Kind::Subscription => catalog.subscription_named(name).map(|it| it.id.0),
             Kind::Cluster | Kind::Group => None,
         });
-        Ok(self.services.sampler.with_history(|store| {
+        Ok(self.services.monitoring.sampler.with_history(|store| {
             let (mut history, window) = (empty_history(store, range_ms), store.window(range_ms));
             if is_visible {
                 add_metrics(&mut history, kind, store.columns(kind, name, id, window));
@@ -63,7 +63,7 @@ impl Session {
         for kind in Kind::ALL {
             kinds.push((kind, self.visible_history(kind).await?));
         }
-        Ok(self.services.sampler.with_history(|store| {
+        Ok(self.services.monitoring.sampler.with_history(|store| {
             let (mut history, window) = (empty_history(store, range_ms), store.window(range_ms));
             for (kind, visible) in kinds {
                 let Visible::Some(names) = visible else {
@@ -92,7 +92,7 @@ impl Session {
         let groups = self.visible_history(Kind::Group).await?;
         let subscriptions = self.visible_history(Kind::Subscription).await?;
         let sees_cluster = self.caller.client.allowed_on(Right::Describe, Scope::Cluster);
-        Ok(self.services.sampler.with_history(|store| {
+        Ok(self.services.monitoring.sampler.with_history(|store| {
             let peaks = |kind, visible: &Visible| {
                 store.peaks(kind, |name| visible.allows(name), store.window(range_ms), count)
             };

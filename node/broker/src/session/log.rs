@@ -127,7 +127,7 @@ impl Session {
         };
         if let Ok(fetched) = &fetched {
             fetch::trace_delivery(Some(self.caller.protocol.name()), fetched);
-            self.services.readers.note(self.address, |connection| {
+            self.services.monitoring.readers.note(self.address, |connection| {
                 for FetchedPartition { topic, partition, outcome } in fetched {
                     let Ok(records) = outcome else { continue };
                     connection.read(topic, *partition, records.next_offset);
@@ -175,9 +175,9 @@ impl Session {
         let caller = self.caller.clone();
         let may_read = move |topic: &str| caller.authorize_verb(Verb::Fetch, topic);
         let (control, output) = self.services.log.reader(Box::new(may_read), isolation);
-        let (services, address) = (Arc::clone(&self.services), self.address);
+        let (monitoring, address) = (Arc::clone(&self.services.monitoring), self.address);
         let note = move |topic: &str, partition, next| {
-            services.readers.note(address, |connection| connection.read(topic, partition, next));
+            monitoring.readers.note(address, |connection| connection.read(topic, partition, next));
         };
         (control, output.observed(Box::new(note)))
     }

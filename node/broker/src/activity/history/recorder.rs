@@ -5,17 +5,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join};
+use kontiki_cluster::Cluster;
+use kontiki_shards::NameFilter;
 use tokio::time::{Instant, sleep};
 
 use super::rows::Round;
 use super::transfer;
 use crate::activity::sample::Sample;
 use crate::activity::{Activity, VisibleActivity};
-use crate::broker::Broker;
 use crate::history::Store;
+use crate::state::Monitoring;
 
-/// The interval between checks whether the node is ready for its first sample.
-const READY_CHECK: Duration = Duration::from_millis(200);
 /// The delay between the first two samples. Rates are unknown until the second one.
 const FIRST_INTERVAL: Duration = Duration::from_secs(1);
 const INTERVAL_MIN: Duration = Duration::from_secs(5);
@@ -25,24 +25,25 @@ const IDLE_RATIO: u32 = 500;
 /// A sample that is later than this follows a pause of the process, and has no rates.
 const DELAY_MAX: Duration = Duration::from_secs(15);
 
-impl Broker {
-    /// Enables the history with a memory limit, and returns the task that records it until it is
-    /// dropped. With a limit of 0, the task only updates the findings.
-    pub fn record_history(&self, bytes_max: usize) -> BoxFuture<'static, ()> {
+impl Monitoring {
+    /// Enables the history with a memory limit, unless that is 0.
+    pub(crate) fn enable_history(&self, bytes_max: usize) {
         if bytes_max > 0 {
-            self.services.sampler.enable_history(Store::new(bytes_max, self.node().time_ms()));
+            self.sampler.enable_history(Store::new(bytes_max, self.node.time_ms()));
         }
-        let broker = self.clone();
+    }
+
+    /// Updates the findings, and the history if it is enabled. Never returns.
+    pub(crate) fn record_history<'a>(
+        self: &'a Arc<Self>,
+        cluster: &'a Cluster,
+    ) -> BoxFuture<'a, ()> {
         Box::pin(async move {
-            // Before that, the node's catalog may be out of date.
-            while broker.is_ready().is_err() {
-                sleep(READY_CHECK).await;
+            if self.sampler.with_history(|_| ()).is_none() {
+                return Box::pin(record(self, cluster)).await;
             }
-            if bytes_max == 0 {
-                return Box::pin(record(&broker)).await;
-            }
-            let import = transfer::import(&broker.services, INTERVAL_MAX);
-            join(Box::pin(record(&broker)), Box::pin(import)).await;
+            let import = transfer::import(self, INTERVAL_MAX);
+            join(Box::pin(record(self, cluster)), Box::pin(import)).await;
         })
     }
 }
@@ -80,21 +81,21 @@ impl Schedule {
     }
 }
 
-async fn record(broker: &Broker) {
-    let services = &broker.services;
+async fn record(monitoring: &Arc<Monitoring>, cluster: &Cluster) {
     let (mut before, mut schedule) = (None::<Baseline>, Schedule::default());
     loop {
-        let (at, time_ms) = (Instant::now(), services.node.time_ms());
+        let (at, time_ms) = (Instant::now(), monitoring.node.time_ms());
         let earlier = before.take().filter(|it| schedule.is_on_time(at - it.at));
-        let sample = Sample::collect(services).await;
-        let (started, cluster) = (Instant::now(), broker.overview());
+        let sample = Sample::collect(monitoring).await;
+        let (started, cluster) = (Instant::now(), cluster.latest());
         let activity =
-            Activity::from_sample(services, &sample, earlier.as_ref().map(|it| &it.sample));
+            Activity::from_sample(monitoring, &sample, earlier.as_ref().map(|it| &it.sample));
         let activity = Arc::new(activity);
-        services.findings.publish(&VisibleActivity::unrestricted(Arc::clone(&activity)));
+        let all = VisibleActivity::new(Arc::clone(&activity), |_| NameFilter::all(), |_| {});
+        monitoring.findings.publish(&all);
         let own_cost = started.elapsed();
         let round = Round {
-            services,
+            monitoring,
             cluster: &cluster,
             activity: &activity,
             time_ms,
@@ -107,7 +108,7 @@ async fn record(broker: &Broker) {
         let cost = round.record().await + own_cost + reports_cost;
         schedule.add(cost.min(sample.cost_max()));
         before = Some(Baseline { sample, at, time_ms });
-        drop((earlier, activity));
+        drop((earlier, activity, all));
         sleep(schedule.pause).await;
     }
 }

@@ -11,7 +11,7 @@ use crate::activity::{
     Activity, GroupActivity, QueueActivity, SubscriptionActivity, TopicActivity,
 };
 use crate::history::{Kind, Store, UNKNOWN, Values, values};
-use crate::services::Services;
+use crate::state::Monitoring;
 
 /// Number of objects that are recorded while the catalog and the store are locked.
 const CHUNK_OBJECTS: usize = 1_000;
@@ -23,7 +23,7 @@ type Row<'a> = Option<(&'a str, u64, Values)>;
 
 /// One sample, with everything that is needed to record it.
 pub(super) struct Round<'a> {
-    pub(super) services: &'a Services,
+    pub(super) monitoring: &'a Monitoring,
     pub(super) cluster: &'a ClusterDescription,
     pub(super) activity: &'a Activity,
     /// The time at which the reports were requested.
@@ -37,7 +37,7 @@ pub(super) struct Round<'a> {
 impl Round<'_> {
     /// Adds the sample to the store, and returns the time spent.
     pub(super) async fn record(self) -> Duration {
-        let (activity, sampler) = (self.activity, &self.services.sampler);
+        let (activity, sampler) = (self.activity, &self.monitoring.sampler);
         let elapsed_ms = self.elapsed.and_then(|it| i64::try_from(it.as_millis()).ok());
         sampler.with_history(|store| store.begin(self.time_ms, elapsed_ms));
         let is_complete = self.has_all_leaders();
@@ -68,7 +68,7 @@ impl Round<'_> {
         row: for<'a> fn(&Round<'_>, &Catalog, &Store, &'a T) -> Row<'a>,
     ) -> Duration {
         let (mut totals, mut busy) = (UNKNOWN.map(|_| 0.0_f64), Duration::ZERO);
-        let Services { node, sampler, .. } = self.services;
+        let Monitoring { node, sampler, .. } = self.monitoring;
         for chunk in objects.chunks(CHUNK_OBJECTS) {
             let started = Instant::now();
             sampler.with_history(|store| {

@@ -10,7 +10,7 @@ use kontiki_storage::id::NodeId;
 use tokio::time::{sleep, timeout};
 
 use crate::history::{EncodedSeries, Kind};
-use crate::services::Services;
+use crate::state::Monitoring;
 
 /// Timeout for one page.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -20,11 +20,11 @@ const PAGES_MAX: usize = 8_192;
 const SECOND_DELAY: Duration = Duration::from_secs(15);
 
 /// Answers another node's request. The response is empty if this node records no history.
-pub(crate) fn export(services: &Services, request: &HistoryRequest) -> HistoryResponse {
+pub(crate) fn export(monitoring: &Monitoring, request: &HistoryRequest) -> HistoryResponse {
     let Some(kind) = Kind::ALL.get(request.kind as usize) else {
         return HistoryResponse::default();
     };
-    let found = services.sampler.with_history(|store| {
+    let found = monitoring.sampler.with_history(|store| {
         (store.export(*kind, request.after.as_deref(), request.since_ms), store.dropped_ms())
     });
     let (page, dropped_ms) = found.unwrap_or_default();
@@ -37,19 +37,19 @@ pub(crate) fn export(services: &Services, request: &HistoryRequest) -> HistoryRe
 /// Copies the history of all other nodes. Their next samples, at most `interval_max` later, cover
 /// the time until this node's first one, so the newest slots are copied twice more. That also
 /// retries the nodes that did not respond.
-pub(super) async fn import(services: &Services, interval_max: Duration) {
+pub(super) async fn import(monitoring: &Monitoring, interval_max: Duration) {
     let interval_ms = i64::try_from(interval_max.as_millis()).expect("the interval is minutes");
-    let recent_ms = services.node.time_ms() - interval_ms;
+    let recent_ms = monitoring.node.time_ms() - interval_ms;
     let mut copied = BTreeSet::new();
     for delay in [Duration::ZERO, SECOND_DELAY, interval_max] {
         sleep(delay).await;
-        let nodes: Vec<NodeId> = services.node.catalog.read(|catalog| {
+        let nodes: Vec<NodeId> = monitoring.node.catalog.read(|catalog| {
             let members = catalog.nodes().filter(|node| node.state != NodeState::Removed);
-            members.map(|node| node.spec.node).filter(|node| *node != services.node.id).collect()
+            members.map(|node| node.spec.node).filter(|node| *node != monitoring.node.id).collect()
         });
         for node in nodes {
             let since_ms = if copied.contains(&node.0) { recent_ms } else { 0 };
-            if Box::pin(copy(services, node, since_ms)).await.is_some() {
+            if Box::pin(copy(monitoring, node, since_ms)).await.is_some() {
                 copied.insert(node.0);
             } else {
                 tracing::debug!(%node, "failed to copy the console's history");
@@ -59,15 +59,15 @@ pub(super) async fn import(services: &Services, interval_max: Duration) {
 }
 
 /// Returns `None` if the node is unreachable, or too old to support the request.
-async fn copy(services: &Services, node: NodeId, since_ms: i64) -> Option<()> {
-    let mut peer = services.node.router.peer(node)?;
+async fn copy(monitoring: &Monitoring, node: NodeId, since_ms: i64) -> Option<()> {
+    let mut peer = monitoring.node.router.peer(node)?;
     for kind in Kind::ALL {
         let mut after = None;
         for _ in 0..PAGES_MAX {
             let request = HistoryRequest { kind: kind as u32, after, since_ms };
             let page = timeout(PAGE_TIMEOUT, peer.history(request)).await.ok()?.ok()?.into_inner();
             after = page.series.last().map(|series| series.name.clone());
-            services.sampler.with_history(|store| {
+            monitoring.sampler.with_history(|store| {
                 for Series { name, id, fine, coarse } in page.series {
                     let tracks = [fine.into(), coarse.into()];
                     store.import(kind, &EncodedSeries { name, id, tracks });
