@@ -1235,29 +1235,40 @@ pub mod activity_part {
         #[prost(uint64, tag = "14")]
         pub kept: u64,
     }
-    /// The recent outcomes of a queue's deliveries. `kontiki_queues::Outcomes` describes the fields.
+    /// The recent outcomes of a queue's deliveries.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Progress {
+        /// Messages acknowledged since the queue was created.
         #[prost(uint64, tag = "1")]
         pub acknowledged: u64,
+        /// The mean time from a delivery to its acknowledgement, weighted toward recent ones.
         #[prost(uint64, tag = "2")]
         pub processing_ms: u64,
+        /// For how long consumers have had messages to process, and acknowledged none.
         #[prost(uint64, tag = "3")]
         pub stalled_ms: u64,
+        /// For how long messages have waited without a consumer; absent if there never was one.
         #[prost(uint64, optional, tag = "4")]
         pub unattended_ms: ::core::option::Option<u64>,
+        /// Recent deliveries that failed or were released, with no acknowledgement since.
         #[prost(uint64, tag = "5")]
         pub failures: u64,
+        /// The time from the first of `failures` to the last.
         #[prost(uint64, tag = "6")]
         pub failing_ms: u64,
+        /// Messages dropped recently.
         #[prost(uint64, tag = "7")]
         pub dropped: u64,
+        /// The age of the oldest lease; may be 0 if that is below a minute.
         #[prost(uint64, tag = "8")]
         pub held_ms: u64,
+        /// The most deliveries of a message that was first delivered over a minute ago.
         #[prost(uint32, tag = "9")]
         pub attempts: u32,
+        /// The id of that message.
         #[prost(string, tag = "10")]
         pub retried_id: ::prost::alloc::string::String,
+        /// The increase of a backlog that is five minutes old, and still grows.
         #[prost(uint64, tag = "11")]
         pub growth: u64,
     }
