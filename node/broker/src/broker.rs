@@ -13,6 +13,7 @@ use kontiki_cluster::{
 use kontiki_events::lookups::Lookups;
 use kontiki_groups::Groups;
 use kontiki_log::Log;
+use kontiki_monitoring::Monitoring;
 use kontiki_proto::node::peer_server::PeerServer;
 use kontiki_proto::node::raft_server::RaftServer;
 use kontiki_queues::{Events, Queues};
@@ -40,7 +41,6 @@ use crate::limits::{self, LimitGauges, ListenerUsage};
 use crate::peer::PeerService;
 use crate::services::Services;
 use crate::session::{Listener, Session};
-use crate::state::Monitoring;
 
 /// The interval between checks whether the node is ready for the first sample of its history.
 const READY_CHECK: Duration = Duration::from_millis(200);

@@ -25,22 +25,16 @@
 
 #![recursion_limit = "256"]
 
-pub mod activity;
 mod broker;
-pub mod connections;
 mod counters;
 pub mod dev;
-pub mod diagnosis;
 mod gateways;
 pub mod headers;
-mod history;
-pub mod limits;
 mod owners;
 mod peer;
 mod protocol;
 mod services;
 mod session;
-mod state;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 pub mod topology;
@@ -58,6 +52,7 @@ pub use kontiki_groups as groups;
 pub use kontiki_log::{
     ProducerInfo, browse, fetch, mirror, offsets, produce, records, subscriptions,
 };
+pub use kontiki_monitoring::{activity, connections, diagnosis, limits};
 pub use kontiki_proto::v1;
 pub use kontiki_queues as queues;
 pub use kontiki_queues::{exchanges, inspection, requests};

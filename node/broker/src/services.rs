@@ -8,6 +8,7 @@ use kontiki_events::Events;
 use kontiki_events::lookups::Lookups;
 use kontiki_groups::Groups;
 use kontiki_log::Log;
+use kontiki_monitoring::Monitoring;
 use kontiki_queues::{QueueRequest, Queues};
 use kontiki_raft::Shard;
 use kontiki_schemas::Schemas;
@@ -23,7 +24,6 @@ use tokio::time::Instant;
 
 use crate::dev::DevNode;
 use crate::owners::Owners;
-use crate::state::Monitoring;
 
 /// The services of one node, shared by all sessions.
 pub(crate) struct Services {

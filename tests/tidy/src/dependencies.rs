@@ -30,6 +30,7 @@ const SERVICES: &[&str] = &[
     "events",
     "groups",
     "log",
+    "monitoring",
     "queues",
     "schemas",
     "topics",

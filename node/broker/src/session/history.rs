@@ -4,12 +4,12 @@
 use std::collections::HashSet;
 
 use kontiki_access::{Kind as Resource, Right, Scope};
+use kontiki_monitoring::history::{Columns, Kind, Store};
 use kontiki_shards::{Error, NameFilter, boxed};
 use kontiki_state::catalog::host;
 
 use crate::activity::history::{History, Peaks};
 use crate::counters::Verb;
-use crate::history::{Columns, Kind, Store};
 use crate::session::Session;
 
 /// The objects of one kind whose history a client may see.

@@ -17,9 +17,9 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use super::{Diagnosis, Finding, FindingKind, Query, find_all};
 use crate::activity::{Activity, VisibleActivity};
 
-/// Clones share their state.
+/// The findings of the latest background sample. Clones share their state.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct LatestFindings(Arc<Mutex<State>>);
+pub struct LatestFindings(Arc<Mutex<State>>);
 
 #[derive(Debug, Default)]
 struct State {
@@ -58,7 +58,7 @@ impl LatestFindings {
     }
 
     /// Returns the findings in `activity` that a query selects, without their clients.
-    pub(crate) fn select(&self, activity: &VisibleActivity, query: &Query<'_>) -> Diagnosis {
+    pub fn select(&self, activity: &VisibleActivity, query: &Query<'_>) -> Diagnosis {
         let all = find_all(activity, query);
         Diagnosis { is_complete: activity.is_complete(), ..self.lock().limit(all, query.limit) }
     }

@@ -32,7 +32,7 @@ const BUFFERED_PARTS: usize = 4;
 
 /// Streams a report of this node's traffic and partitions in chunks, until it is complete or the
 /// receiver is dropped.
-pub(crate) fn stream_report(monitoring: &Arc<Monitoring>) -> mpsc::Receiver<ActivityPart> {
+pub fn stream_report(monitoring: &Arc<Monitoring>) -> mpsc::Receiver<ActivityPart> {
     let (parts, receiver) = mpsc::channel(BUFFERED_PARTS);
     let monitoring = Arc::clone(monitoring);
     kontiki_shards::spawn_for_request(async move {

@@ -38,10 +38,10 @@ use kontiki_transactions::inspection::Oldest;
 use tokio::time::Instant;
 
 pub use self::groups::{GroupActivity, TopicLag};
-pub(crate) use self::local::stream_report;
-pub(crate) use self::readers::{GroupUse, LocalReaders};
+pub use self::local::stream_report;
+pub use self::readers::{GroupUse, LocalReaders};
 use self::sample::Sample;
-pub(crate) use self::sampler::Sampler;
+pub use self::sampler::Sampler;
 use crate::state::Monitoring;
 
 /// Number of topics that are read from the catalog at a time, so that a long scan does not block
@@ -179,7 +179,7 @@ pub struct VisibleActivity {
 impl VisibleActivity {
     /// Limits `all` to a client's view. `visible` returns the names of some kinds that the client
     /// may see, and `redact_pattern` removes the name of a hidden topic from a pattern.
-    pub(crate) fn new(
+    pub fn new(
         all: Arc<Activity>,
         visible: impl Fn(&'static [Kind]) -> NameFilter,
         redact_pattern: impl Fn(&mut String),
@@ -206,7 +206,7 @@ impl VisibleActivity {
     }
 
     /// Returns the time at which the collection of the statistics began.
-    pub(crate) fn sampled_at(&self) -> Option<Instant> {
+    pub fn sampled_at(&self) -> Option<Instant> {
         self.all.sampled_at
     }
 

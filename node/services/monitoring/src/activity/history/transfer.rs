@@ -20,7 +20,7 @@ const PAGES_MAX: usize = 8_192;
 const SECOND_DELAY: Duration = Duration::from_secs(15);
 
 /// Answers another node's request. The response is empty if this node records no history.
-pub(crate) fn export(monitoring: &Monitoring, request: &HistoryRequest) -> HistoryResponse {
+pub fn export(monitoring: &Monitoring, request: &HistoryRequest) -> HistoryResponse {
     let Some(kind) = Kind::ALL.get(request.kind as usize) else {
         return HistoryResponse::default();
     };

@@ -9,7 +9,7 @@ mod recorder;
 mod rows;
 mod transfer;
 
-pub(crate) use self::transfer::export;
+pub use self::transfer::export;
 pub use crate::history::{BYTES_MIN, Kind, Peak};
 
 /// The recorded values of an object, or of the cluster.

@@ -27,17 +27,14 @@ const DELAY_MAX: Duration = Duration::from_secs(15);
 
 impl Monitoring {
     /// Enables the history with a memory limit, unless that is 0.
-    pub(crate) fn enable_history(&self, bytes_max: usize) {
+    pub fn enable_history(&self, bytes_max: usize) {
         if bytes_max > 0 {
             self.sampler.enable_history(Store::new(bytes_max, self.node.time_ms()));
         }
     }
 
     /// Updates the findings, and the history if it is enabled. Never returns.
-    pub(crate) fn record_history<'a>(
-        self: &'a Arc<Self>,
-        cluster: &'a Cluster,
-    ) -> BoxFuture<'a, ()> {
+    pub fn record_history<'a>(self: &'a Arc<Self>, cluster: &'a Cluster) -> BoxFuture<'a, ()> {
         Box::pin(async move {
             if self.sampler.with_history(|_| ()).is_none() {
                 return Box::pin(record(self, cluster)).await;

@@ -252,7 +252,7 @@ fn duration(ms: u64) -> String {
 mod tests {
     #[test]
     fn the_manual_describes_every_kind() {
-        let page = include_str!("../../../../docs/operate/diagnose.md");
+        let page = include_str!("../../../../../docs/operate/diagnose.md");
         for (name, ..) in super::KINDS {
             assert!(page.contains(&format!("| `{name}` |")), "{name}");
         }

@@ -34,18 +34,18 @@ pub struct ConnectionList {
 
 impl Monitoring {
     /// Answers a query with this node's connections.
-    pub(crate) fn report_connections(&self, query: &ConnectionQuery) -> ConnectionReport {
+    pub fn report_connections(&self, query: &ConnectionQuery) -> ConnectionReport {
         let report = |registry| query::report(registry, self.node.id.0, query);
         self.connections.get().map(report).unwrap_or_default()
     }
 
     /// Closes a connection of this node, and returns whether it was open.
-    pub(crate) fn close_own_connection(&self, request: &CloseConnectionRequest) -> bool {
+    pub fn close_own_connection(&self, request: &CloseConnectionRequest) -> bool {
         self.connections.get().is_some_and(|registry| registry.close(request.id, &request.address))
     }
 
     /// Sends a query to `nodes`, and combines their reports.
-    pub(crate) async fn list_connections(
+    pub async fn list_connections(
         &self,
         nodes: Vec<NodeId>,
         query: &ConnectionQuery,
@@ -82,7 +82,7 @@ impl Monitoring {
     }
 
     /// Closes a connection of `node`, and returns whether it was open.
-    pub(crate) async fn close_connection(
+    pub async fn close_connection(
         &self,
         node: NodeId,
         request: CloseConnectionRequest,

@@ -33,7 +33,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The latest activity statistics, and the state of the task that samples them.
 #[derive(Debug)]
-pub(crate) struct Sampler {
+pub struct Sampler {
     state: Mutex<SamplerState>,
     latest: watch::Sender<Option<Arc<Activity>>>,
     wakeup: Notify,
@@ -70,13 +70,13 @@ impl Sampler {
     }
 
     /// Calls `access` with the locked history; `None` if the node records none.
-    pub(crate) fn with_history<T>(&self, access: impl FnOnce(&mut Store) -> T) -> Option<T> {
+    pub fn with_history<T>(&self, access: impl FnOnce(&mut Store) -> T) -> Option<T> {
         let mut store = self.history.get()?.lock().unwrap_or_else(PoisonError::into_inner);
         Some(access(&mut store))
     }
 
     /// Starts the next sample now. Has no effect shortly after a sample, so callers repeat it.
-    pub(crate) fn wake(&self) {
+    pub fn wake(&self) {
         self.wakeup.notify_waiters();
     }
 
@@ -98,7 +98,7 @@ impl Sampler {
 
 impl Monitoring {
     /// Returns the node's latest activity statistics, and starts collecting them if necessary.
-    pub(crate) async fn activity(self: &Arc<Self>) -> Arc<Activity> {
+    pub async fn activity(self: &Arc<Self>) -> Arc<Activity> {
         let mut latest = self.sampler.latest.subscribe();
         let should_start = {
             let mut state = self.sampler.lock();

@@ -1,5 +1,5 @@
 //! A day of rates, queue depths and lag in bounded memory, for the console. It has no clock
-//! and no I/O: the broker takes the samples.
+//! and no I/O: `activity` takes the samples.
 //!
 //! Each object has one series, in two resolutions: slots of 10 s for an hour, and of 3 min for a
 //! day. A slot holds the highest sample of each metric. Consecutive slots with the same values are

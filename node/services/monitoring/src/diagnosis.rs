@@ -18,9 +18,9 @@ use std::collections::BTreeMap;
 use kontiki_access::Kind;
 
 pub use self::clients::ClientInfo;
-pub(crate) use self::clients::{name_clients, queue_consumers, report_clients};
-pub(crate) use self::latest::LatestFindings;
-pub(crate) use self::recent::{RecentClients, Visitor};
+pub use self::clients::{name_clients, queue_consumers, report_clients};
+pub use self::latest::LatestFindings;
+pub use self::recent::{RecentClients, Visitor};
 pub use self::rules::transaction_symptom;
 pub use self::symptom::{FindingKind, Symptom};
 use crate::activity::VisibleActivity;
@@ -54,7 +54,7 @@ impl Query<'_> {
 
     /// Whether the named object exists, so that a misspelled name does not look healthy. A missing
     /// transaction may have finished.
-    pub(crate) fn has_match(&self, activity: &VisibleActivity) -> bool {
+    pub fn has_match(&self, activity: &VisibleActivity) -> bool {
         self.name.is_empty()
             || self.kind == Some(Kind::Transaction)
             || activity.queues().any(|it| self.selects(Kind::Queue, &it.queue))

@@ -71,7 +71,7 @@ impl fmt::Display for ClientInfo {
 }
 
 /// Streams this node's knowledge of the clients of `objects`, with one part for each.
-pub(crate) fn report_clients(
+pub fn report_clients(
     monitoring: Arc<Monitoring>,
     objects: Vec<Object>,
 ) -> BoxStream<'static, ActivityPart> {
@@ -167,7 +167,7 @@ fn object(kind: Kind, name: &str) -> Object {
 }
 
 /// Returns the consumers of a queue that are connected, hold leases or have just received.
-pub(crate) async fn queue_consumers(monitoring: &Arc<Monitoring>, queue: &str) -> Vec<ClientInfo> {
+pub async fn queue_consumers(monitoring: &Arc<Monitoring>, queue: &str) -> Vec<ClientInfo> {
     let mut all = collect(monitoring, vec![object(Kind::Queue, queue)]).await.concat();
     let now_ms = monitoring.node.time_ms();
     all.retain(|it| it.is_current(now_ms));
@@ -175,7 +175,7 @@ pub(crate) async fn queue_consumers(monitoring: &Arc<Monitoring>, queue: &str) -
 }
 
 /// Sets the clients of findings.
-pub(crate) async fn name_clients(monitoring: &Arc<Monitoring>, findings: &mut [Finding]) {
+pub async fn name_clients(monitoring: &Arc<Monitoring>, findings: &mut [Finding]) {
     let (mut groups, mut others, mut objects) = (Vec::new(), Vec::new(), Vec::new());
     for finding in findings {
         let kind = finding.symptom.kind;

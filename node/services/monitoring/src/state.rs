@@ -13,27 +13,27 @@ use crate::connections::ConnectionRegistry;
 use crate::diagnosis::{LatestFindings, RecentClients};
 
 /// The monitoring service of one node. It checks no permissions; sessions do.
-pub(crate) struct Monitoring {
+pub struct Monitoring {
     pub(crate) node: Arc<Node>,
     pub(crate) log: Arc<Log>,
     pub(crate) queues: Arc<Queues>,
     pub(crate) groups: Arc<Groups>,
     pub(crate) transactions: Arc<Transactions>,
     /// The open client connections. Empty on a node without listeners.
-    pub(crate) connections: OnceLock<ConnectionRegistry>,
+    pub connections: OnceLock<ConnectionRegistry>,
     /// The latest statistics, and their history.
-    pub(crate) sampler: Sampler,
+    pub sampler: Sampler,
     /// The clients that have used each object.
-    pub(crate) clients: RecentClients,
+    pub clients: RecentClients,
     /// How far each connection has read.
-    pub(crate) readers: LocalReaders,
+    pub readers: LocalReaders,
     /// The findings of the latest background sample.
-    pub(crate) findings: LatestFindings,
+    pub findings: LatestFindings,
 }
 
 impl Monitoring {
     /// Creates the service. It starts no task.
-    pub(crate) fn new(
+    pub fn new(
         node: &Arc<Node>,
         log: &Arc<Log>,
         queues: &Arc<Queues>,

@@ -25,12 +25,17 @@ const REFRESH_MS: i64 = 1_000;
 const FINGERPRINT_SLOTS: u64 = 4_096;
 
 /// The client of a request.
-pub(crate) struct Visitor<'a> {
-    pub(crate) name: &'a str,
-    pub(crate) address: Option<SocketAddr>,
-    pub(crate) protocol: &'static str,
-    pub(crate) attachment: Option<&'a Arc<Attachment>>,
-    pub(crate) now_ms: i64,
+pub struct Visitor<'a> {
+    /// The consumer's id or tag; may be empty.
+    pub name: &'a str,
+    /// The client's address.
+    pub address: Option<SocketAddr>,
+    /// The name of its protocol.
+    pub protocol: &'static str,
+    /// Set for a connected consumer of a queue.
+    pub attachment: Option<&'a Arc<Attachment>>,
+    /// The time of the request, in milliseconds since 1970.
+    pub now_ms: i64,
 }
 
 struct Entry {
@@ -80,7 +85,7 @@ impl Objects {
 }
 
 /// The clients by object type and name.
-pub(crate) struct RecentClients {
+pub struct RecentClients {
     kinds: Mutex<BTreeMap<Kind, Objects>>,
     /// Hashes of the latest requests, so that repeated ones need no lock.
     fingerprints: Box<[AtomicU64]>,
@@ -111,7 +116,7 @@ impl RecentClients {
     }
 
     /// Notes a request. Takes no lock and allocates nothing if its client was just noted.
-    pub(crate) fn record(&self, kind: Kind, object: &str, visitor: &Visitor<'_>) {
+    pub fn record(&self, kind: Kind, object: &str, visitor: &Visitor<'_>) {
         let &Visitor { name, address, protocol, attachment, now_ms: seen_ms } = visitor;
         if object.is_empty() || object.len().max(name.len()) > NAME_BYTES_MAX {
             return;

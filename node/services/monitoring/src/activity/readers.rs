@@ -26,9 +26,10 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// How a client has used a group. A later variant replaces an earlier one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum GroupUse {
+pub enum GroupUse {
     /// It has looked up the offsets of named partitions, as both consumers and monitors do.
     Query,
+    /// It has joined the group.
     Member,
     /// It has committed without being a member.
     Standalone,
@@ -36,7 +37,7 @@ pub(crate) enum GroupUse {
 
 /// The reads and groups of one connection.
 #[derive(Debug, Default)]
-pub(crate) struct Connection {
+pub struct Connection {
     /// The next offset, by topic and partition.
     offsets: BTreeMap<String, BTreeMap<u32, u64>>,
     groups: BTreeMap<String, GroupUse>,
@@ -44,14 +45,15 @@ pub(crate) struct Connection {
 
 impl Connection {
     /// Notes a successful read. Allocates only for the first one of a partition.
-    pub(crate) fn read(&mut self, topic: &str, partition: u32, next: u64) {
+    pub fn read(&mut self, topic: &str, partition: u32, next: u64) {
         match self.offsets.get_mut(topic) {
             Some(offsets) => _ = offsets.insert(partition, next),
             None => _ = self.offsets.insert(topic.to_owned(), [(partition, next)].into()),
         }
     }
 
-    pub(crate) fn use_group(&mut self, group: &str, how: GroupUse) {
+    /// Notes the use of a group.
+    pub fn use_group(&mut self, group: &str, how: GroupUse) {
         if let Some(known) = self.groups.get_mut(group) {
             *known = how.max(*known);
         } else if self.groups.len() < GROUPS_MAX && group.len() <= GROUP_BYTES_MAX {
@@ -89,7 +91,7 @@ type Stripe = Mutex<BTreeMap<SocketAddr, Arc<Mutex<Connection>>>>;
 
 /// The connections of this node that have read records or used a group.
 #[derive(Debug, Default)]
-pub(crate) struct LocalReaders([Stripe; STRIPES]);
+pub struct LocalReaders([Stripe; STRIPES]);
 
 impl LocalReaders {
     fn stripe(&self, address: SocketAddr) -> &Stripe {
@@ -98,7 +100,7 @@ impl LocalReaders {
     }
 
     /// Updates the connection from `address`. Other connections do not wait for `change`.
-    pub(crate) fn note(&self, address: Option<SocketAddr>, change: impl FnOnce(&mut Connection)) {
+    pub fn note(&self, address: Option<SocketAddr>, change: impl FnOnce(&mut Connection)) {
         let Some(address) = address else { return };
         let mut all = lock(self.stripe(address));
         if all.len() < CONNECTIONS_MAX || all.contains_key(&address) {

@@ -159,10 +159,11 @@ impl Warning {
 
 /// The usage of each limit at the last survey. Clones share the values.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct LimitGauges(Family<[(&'static str, &'static str); 1], Gauge<f64, AtomicU64>>);
+pub struct LimitGauges(Family<[(&'static str, &'static str); 1], Gauge<f64, AtomicU64>>);
 
 impl LimitGauges {
-    pub(crate) fn register(&self, broker: &mut Registry) {
+    /// Registers the metric, with a series for each limit.
+    pub fn register(&self, broker: &mut Registry) {
         for limit in Limit::ALL {
             drop(self.0.get_or_create(&[("limit", limit.name())]));
         }
@@ -187,7 +188,7 @@ pub trait ListenerUsage: Send + Sync {
 }
 
 /// Surveys the limits periodically. Never returns.
-pub(crate) async fn run(
+pub async fn run(
     node: Arc<Node>,
     auth: Authenticator,
     listeners: Box<dyn ListenerUsage>,
@@ -247,7 +248,7 @@ mod tests {
 
     #[test]
     fn the_runbook_describes_every_limit() {
-        let runbook = include_str!("../../../docs/runbooks/limits.md");
+        let runbook = include_str!("../../../../docs/runbooks/limits.md");
         for limit in Limit::ALL {
             assert!(runbook.contains(&format!("`{}`", limit.name())), "{limit:?}");
         }
