@@ -25,6 +25,7 @@ const HEADER_BYTES_MAX: usize = 4 << 10;
 const HEADERS_BYTES_MAX: usize = 32 << 10;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "ContentFormat"))]
 #[serde(rename_all = "lowercase")]
 enum Format {
     Text,
@@ -36,6 +37,7 @@ enum Format {
 
 /// A preview of bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub(crate) struct Content {
     format: Format,
     text: String,
@@ -44,6 +46,7 @@ pub(crate) struct Content {
     is_truncated: bool,
     /// The reason why a value that names a schema is shown as stored.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
     problem: Option<String>,
 }
 
@@ -191,6 +194,7 @@ fn header<'a>(headers: &'a [StoredHeader], name: &str) -> Option<&'a [u8]> {
 
 /// The preview of a header.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub(crate) struct Header {
     name: String,
     value: Option<Content>,

@@ -28,6 +28,7 @@ pub(crate) struct ListQuery {
 
 /// The rows of one page.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub(crate) struct ListPage<T> {
     pub(crate) rows: Vec<T>,
     /// Total number of rows in the list, including those that do not match the search.

@@ -1,5 +1,7 @@
 //! Views: the JSON data of each page, and its actions. Ages are computed here, in seconds, so that
 //! the browser's clock does not matter. Unknown values are null, never 0.
+//!
+//! The test in `typescript` generates the pages' types from the structs that derive `ts_rs::TS`.
 
 mod access;
 mod attention;
@@ -23,6 +25,8 @@ mod subscriptions;
 mod topic;
 mod topics;
 mod transactions;
+#[cfg(test)]
+mod typescript;
 
 use kontiki_broker::Error;
 use kontiki_broker::activity::{Throughput, VisibleActivity};
@@ -62,6 +66,7 @@ pub(crate) fn routes() -> impl Iterator<Item = &'static Route> {
 
 /// The data of one console page, plus the fields that every response has.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 struct ViewResponse<T> {
     node: u32,
     /// The cluster's health; null if the user may not describe the cluster.
@@ -106,7 +111,9 @@ impl ViewRequest<'_> {
 
 /// A status badge.
 #[derive(Debug, Clone, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "Note"))]
 struct Badge {
+    #[cfg_attr(test, ts(type = "'good' | 'notice' | 'warning' | 'critical' | 'plain'"))]
     level: &'static str,
     text: String,
 }
@@ -127,6 +134,7 @@ fn level(severity: Severity) -> &'static str {
 
 /// Throughput per second. Record rates have one decimal, byte rates none.
 #[derive(Debug, Clone, Copy, Default, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 struct Rates {
     records_in: f64,
     bytes_in: f64,

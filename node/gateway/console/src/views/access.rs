@@ -1,8 +1,8 @@
 //! The access page: users, roles and rules. No response contains a password, hash or secret.
 
-mod roles;
-mod rules;
-mod users;
+pub(super) mod roles;
+pub(super) mod rules;
+pub(super) mod users;
 
 use kontiki_broker::{Error, Operation};
 

@@ -13,9 +13,14 @@ const OBJECTS_MAX: usize = 5;
 
 /// One kind of finding, and the objects that have it.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "Finding"))]
 pub(super) struct Card {
     kind: &'static str,
     /// The type of the objects.
+    #[cfg_attr(
+        test,
+        ts(type = "'queue' | 'group' | 'subscription' | 'topic' | 'exchange' | 'transaction'")
+    )]
     object: &'static str,
     title: &'static str,
     advice: &'static str,
@@ -26,6 +31,7 @@ pub(super) struct Card {
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "FindingObject"))]
 struct Object {
     name: String,
     /// Number of affected messages or records.
@@ -36,7 +42,9 @@ struct Object {
 
 /// A finding on its object's page.
 #[derive(Default, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub(super) struct Problem {
+    #[cfg_attr(test, ts(type = "Note['level']"))]
     pub(super) level: &'static str,
     pub(super) text: String,
     pub(super) advice: &'static str,

@@ -18,6 +18,7 @@ const EXPIRING_MAX: usize = 20;
 
 /// The point in time of a copy of the data.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub(super) struct Age {
     time_ms: i64,
     age_s: u64,
@@ -31,6 +32,7 @@ impl Age {
 
 /// The state of a cluster that does not accept writes from clients.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "ClusterRole"))]
 #[serde(tag = "kind", rename_all = "lowercase")]
 pub(super) enum Role {
     Standby {
@@ -80,6 +82,7 @@ impl Role {
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub(super) struct Backups {
     /// Null if none is recorded.
     last: Option<Age>,
@@ -112,6 +115,7 @@ impl Backups {
 
 /// The end of a running grace period.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub(super) struct Grace {
     until_ms: i64,
     remaining_s: u64,

@@ -38,7 +38,8 @@ struct Params {
 }
 
 #[derive(Serialize)]
-struct View {
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "ConnectionsView"))]
+pub(super) struct View {
     #[serde(flatten)]
     list: ListPage<Row>,
     /// The number of rows that paging can reach.
@@ -49,12 +50,14 @@ struct View {
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "ConnectionsPermissions"))]
 struct Can {
     see_all: bool,
     close: bool,
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "Connection"))]
 struct Row {
     /// The client's address.
     name: String,

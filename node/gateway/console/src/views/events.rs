@@ -3,9 +3,9 @@
 //! * `store`: lists stores, and reads from one without creating it
 //! * `scan`: pages of a store's or a stream's events; `stream`: a stream's state, and downloads
 
-mod scan;
+pub(super) mod scan;
 mod store;
-mod stream;
+pub(super) mod stream;
 
 use crate::request::{Route, route};
 

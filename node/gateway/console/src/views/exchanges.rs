@@ -1,8 +1,8 @@
 //! The pages of exchanges: their list, the graph around one, the path of a message, and changes.
 
 mod changes;
-mod graph;
-mod path;
+pub(super) mod graph;
+pub(super) mod path;
 mod rows;
 
 use kontiki_broker::Error;

@@ -1,8 +1,8 @@
 //! Consumer groups: the list, one group's members and lag, and changes to its offsets.
 
-mod detail;
-mod list;
-mod reset;
+pub(super) mod detail;
+pub(super) mod list;
+pub(super) mod reset;
 
 pub(super) use self::list::{Row, row};
 use crate::request::{Route, route};

@@ -10,7 +10,9 @@ use crate::endpoint::ReadinessCheck;
 
 /// Severity and a short text, such as `Cluster healthy`, `Standby` or `2 cluster problems`.
 #[derive(Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub(super) struct Health {
+    #[cfg_attr(test, ts(type = "Note['level']"))]
     level: &'static str,
     text: String,
 }

@@ -19,16 +19,23 @@ struct Params {
 }
 
 #[derive(Serialize)]
-struct ReportView<'a> {
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "Report"))]
+pub(super) struct ReportView<'a> {
     messages: Vec<MessageRow<'a>>,
     records: Vec<RecordRow<'a>>,
     warnings: &'a [String],
 }
 
+/// A message in one queue. It has another id in each queue.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "FoundMessage"))]
 struct MessageRow<'a> {
     queue: &'a str,
     id: &'a str,
+    #[cfg_attr(
+        test,
+        ts(type = "'available' | 'scheduled' | 'leased' | 'moving' | 'kept' | 'removed'")
+    )]
     state: String,
     is_tracked: bool,
     steps: Vec<StepRow<'a>>,
@@ -37,16 +44,25 @@ struct MessageRow<'a> {
 
 /// Texts that do not apply to the kind of step are empty.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "MessageStep"))]
 struct StepRow<'a> {
     time_ms: Option<i64>,
+    #[cfg_attr(
+        test,
+        ts(type = "'stored' | 'delivered' | 'released' | 'failed' | 'lease_expired' \
+                   | 'rejected' | 'acknowledged' | 'dead_lettered' | 'redriven' | 'dropped' \
+                   | 'purged'")
+    )]
     kind: String,
     consumer: &'a str,
     reason: &'a str,
     error: &'a str,
+    /// The queue that the message came from or goes to; empty if unknown.
     other_queue: &'a str,
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "FoundRecord"))]
 struct RecordRow<'a> {
     topic: &'a str,
     partition: u32,
@@ -59,7 +75,9 @@ struct RecordRow<'a> {
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "Reader"))]
 struct ReaderRow<'a> {
+    #[cfg_attr(test, ts(type = "'group' | 'subscription'"))]
     kind: &'a str,
     name: &'a str,
     next_offset: String,

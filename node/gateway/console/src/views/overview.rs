@@ -21,7 +21,8 @@ const TOP_COUNT: usize = 5;
 const CLOCK_OFFSET_MS_MIN: u64 = 1_000;
 
 #[derive(Serialize)]
-struct Overview {
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(super) struct Overview {
     /// The cluster summary; null if the user may not describe the cluster.
     cluster: Option<Cluster>,
     /// Null if the user may not describe the cluster.
@@ -46,6 +47,7 @@ struct Overview {
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 struct Cluster {
     id: String,
     problems: Vec<ProblemRow>,
@@ -56,7 +58,9 @@ struct Cluster {
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "ClusterProblem"))]
 struct ProblemRow {
+    #[cfg_attr(test, ts(type = "Note['level']"))]
     level: &'static str,
     text: String,
     advice: String,
@@ -66,6 +70,7 @@ struct ProblemRow {
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "ClusterNode"))]
 struct Node {
     name: u32,
     notes: Vec<Badge>,
@@ -77,6 +82,7 @@ struct Node {
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 struct Disk {
     free: u64,
     total: u64,
@@ -84,12 +90,14 @@ struct Disk {
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "Totals"))]
 struct Topics {
     count: usize,
     flow: Option<Rates>,
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "QueueTotals"))]
 struct Queues {
     count: usize,
     flow: Option<Rates>,

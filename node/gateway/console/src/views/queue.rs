@@ -7,10 +7,10 @@
 //! * `redrives`: starts, lists and cancels redrives
 
 mod changes;
-mod messages;
+pub(super) mod messages;
 mod redrives;
 mod seek;
-mod status;
+pub(super) mod status;
 
 use std::time::Duration;
 

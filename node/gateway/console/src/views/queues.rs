@@ -12,6 +12,7 @@ use crate::request::{Route, ViewRequest, route};
 pub(super) const ROUTES: &[Route] = &[route!(Status "queues" => view)];
 
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "QueueRow"))]
 pub(super) struct Row {
     name: String,
     notes: Vec<Badge>,
@@ -26,6 +27,7 @@ pub(super) struct Row {
 
 /// The numbers of messages in one or more queues; null if none of their leaders has reported.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "MessageCounts"))]
 pub(super) struct Messages {
     available: Option<u64>,
     leased: Option<u64>,

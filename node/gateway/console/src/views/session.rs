@@ -9,13 +9,18 @@ use crate::request::{Route, ViewRequest, route};
 pub(super) const ROUTES: &[Route] = &[route!(Status "session" => sync view)];
 
 #[derive(Serialize)]
-struct SessionView<'a> {
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(super) struct SessionView<'a> {
     version: &'static str,
     /// The user's name; null without logins.
     user: Option<&'a str>,
+    /// Whether the user logged in through single sign-on.
     can_log_out: bool,
+    /// Whether the browser remembers a password for the console.
     has_password: bool,
+    /// The reason why message contents are unavailable.
     read_refusal: Option<&'a str>,
+    /// The reason why changes are unavailable.
     write_refusal: Option<&'a str>,
     /// The reason why the cluster has no data to show: it is a standby, or is being restored.
     refusal: Option<String>,

@@ -16,7 +16,8 @@ use crate::request::{Route, ViewRequest, route};
 pub(super) const ROUTES: &[Route] = &[route!(Status "shards" => view)];
 
 #[derive(Serialize)]
-struct Shards {
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "ShardsView"))]
+pub(super) struct Shards {
     #[serde(flatten)]
     list: ListPage<Row>,
     /// Null if the user may not describe the cluster, or if the node knows no shards yet.
@@ -25,6 +26,7 @@ struct Shards {
 }
 
 #[derive(Debug, Clone, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "Shard"))]
 struct Row {
     name: String,
     notes: Vec<Badge>,

@@ -12,6 +12,7 @@ use crate::request::{Route, ViewRequest, route};
 pub(super) const ROUTES: &[Route] = &[route!(Status "subscriptions" => view)];
 
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "Subscription"))]
 pub(super) struct Row {
     name: String,
     notes: Vec<Badge>,

@@ -1,8 +1,8 @@
 //! The topic page: its state (`describe`), its records (`records`) and changes to it (`changes`).
 
 mod changes;
-mod describe;
-mod records;
+pub(super) mod describe;
+pub(super) mod records;
 
 use crate::request::{Route, route};
 

@@ -11,7 +11,8 @@ use crate::request::{Route, ViewRequest, route};
 pub(super) const ROUTES: &[Route] = &[route!(Status "topics" => view)];
 
 #[derive(Debug, Serialize)]
-struct Row {
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "TopicRow"))]
+pub(super) struct Row {
     name: String,
     partitions: u32,
     records: Option<u64>,

@@ -7,7 +7,7 @@ use kontiki_broker::transactions::inspection::{Holding, HoldingKind, Inspection}
 use kontiki_broker::transactions::{Decision, State, TransactionId};
 use kontiki_broker::{Error, Operation, Session};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::deadline::in_time;
 use super::seconds;
@@ -26,11 +26,16 @@ const INSPECTED_MAX: usize = 10;
 const HOLDINGS_MAX: usize = 100;
 
 #[derive(Serialize)]
-struct Row {
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "Transaction"))]
+pub(super) struct Row {
     id: String,
     /// The idempotency key or the transactional id; may be empty.
     name: String,
     is_kafka: bool,
+    #[cfg_attr(
+        test,
+        ts(type = "'open' | 'prepared' | 'committing' | 'aborting' | 'committed' | 'aborted'")
+    )]
     state: &'static str,
     started_ms: i64,
     age: u64,
@@ -41,16 +46,32 @@ struct Row {
     shards: Vec<u32>,
     /// Null if they were not read.
     holdings: Option<Holdings>,
-    can: Value,
+    can: Can,
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "TransactionPermissions"))]
+struct Can {
+    decide: bool,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 struct Holdings {
-    rows: Vec<Value>,
+    rows: Vec<HoldingRow>,
     /// The number of further holdings.
     omitted: usize,
     /// The shards that did not respond.
     unavailable: Vec<u32>,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "Holding"))]
+struct HoldingRow {
+    count: u64,
+    #[cfg_attr(test, ts(type = "'partitions' | 'leases' | 'offsets' | 'messages' | 'records'"))]
+    kind: &'static str,
+    name: String,
 }
 
 impl Row {
@@ -75,7 +96,7 @@ impl Row {
             timeout: transaction.deadline_ms.map(|deadline_ms| seconds(now_ms, deadline_ms)),
             shards: transaction.shards.clone(),
             holdings: None,
-            can: json!({ "decide": may_decide }),
+            can: Can { decide: may_decide },
         }
     }
 
@@ -88,7 +109,7 @@ impl Row {
     }
 }
 
-fn holding(holding: &Holding) -> Value {
+fn holding(holding: &Holding) -> HoldingRow {
     let kind = match holding.kind {
         HoldingKind::Partitions => "partitions",
         HoldingKind::Leases => "leases",
@@ -96,7 +117,7 @@ fn holding(holding: &Holding) -> Value {
         HoldingKind::Messages => "messages",
         HoldingKind::Records => "records",
     };
-    json!({ "kind": kind, "name": holding.name, "count": holding.count })
+    HoldingRow { count: holding.count, kind, name: holding.name.clone() }
 }
 
 /// Lists transactions, oldest first.

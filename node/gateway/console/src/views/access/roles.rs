@@ -12,7 +12,8 @@ use crate::list::{Column, ListQuery};
 use crate::request::{ViewRequest, json};
 
 #[derive(Clone, Serialize)]
-struct Row {
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "Role"))]
+pub(in crate::views) struct Row {
     name: String,
     is_built_in: bool,
     users: u32,

@@ -17,7 +17,8 @@ const ALL: &str = "all";
 const ANY: &str = "any";
 
 #[derive(Serialize)]
-struct Row<'a> {
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "Rule"))]
+pub(in crate::views) struct Row<'a> {
     /// The rule in the syntax of the command line.
     name: String,
     number: String,

@@ -16,7 +16,8 @@ use crate::request::{ViewRequest, json};
 use crate::views::sort_key;
 
 #[derive(Clone, Default, Serialize)]
-struct Row<'a> {
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "User"))]
+pub(in crate::views) struct Row<'a> {
     name: &'a str,
     is_stored: bool,
     is_file_administrator: bool,
@@ -24,6 +25,7 @@ struct Row<'a> {
     is_disabled: bool,
     has_password: bool,
     /// `local`, `external` or `unknown`; null for a name that is not stored.
+    #[cfg_attr(test, ts(type = "'local' | 'external' | 'unknown' | null"))]
     origin: Option<&'static str>,
     access_keys: usize,
     /// Null if the nodes' defaults apply.
@@ -34,6 +36,7 @@ struct Row<'a> {
 
 /// Limits on each node; 0 is unlimited.
 #[derive(Clone, Copy, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "UserLimits"))]
 struct Limits {
     connections: u32,
     requests_per_s: u32,
@@ -109,19 +112,23 @@ pub(super) async fn list(request: &ViewRequest<'_>) -> Result<String, Error> {
     json(&View { list, silent: &counts.unresponsive })
 }
 
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(in crate::views) struct UserView<'a> {
+    #[serde(flatten)]
+    user: Row<'a>,
+    /// Whether a restore or an import left a password that nothing matches.
+    has_lost_password: bool,
+    /// Each virtual host, with its patterns.
+    #[cfg_attr(test, ts(type = "[string, Record<string, string> | null][]"))]
+    permissions: Vec<(&'a str, serde_json::Value)>,
+    /// The owners of those permissions that have one, by virtual host.
+    owners: BTreeMap<&'a str, String>,
+    silent: &'a [u32],
+}
+
 /// Describes any name: rules can refer to users that only a certificate or token defines.
 pub(super) async fn describe(request: &ViewRequest<'_>) -> Result<String, Error> {
-    #[derive(Serialize)]
-    struct View<'a> {
-        #[serde(flatten)]
-        user: Row<'a>,
-        has_lost_password: bool,
-        /// Each virtual host, with its patterns.
-        permissions: Vec<(&'a str, serde_json::Value)>,
-        /// The owners of those permissions that have one, by virtual host.
-        owners: BTreeMap<&'a str, String>,
-        silent: &'a [u32],
-    }
     /// Maximum number of virtual hosts in a response.
     const PERMISSIONS_MAX: usize = 200;
     let Named { name } = request.params()?;
@@ -138,7 +145,7 @@ pub(super) async fn describe(request: &ViewRequest<'_>) -> Result<String, Error>
     let owner = |host| Some((host, Owned::Permission(&name, host).owner(request.session)?));
     let owners = permissions.iter().filter_map(|(host, _)| owner(*host)).collect();
     let has_lost_password = access.has_lost_password;
-    json(&View { user, has_lost_password, permissions, owners, silent: &counts.unresponsive })
+    json(&UserView { user, has_lost_password, permissions, owners, silent: &counts.unresponsive })
 }
 
 pub(super) async fn create(request: &ViewRequest<'_>) -> Result<String, Error> {

@@ -53,7 +53,8 @@ enum Order {
 }
 
 #[derive(Serialize)]
-struct Row {
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "StoredEvent"))]
+pub(in crate::views) struct Row {
     stream: String,
     revision: String,
     position: String,

@@ -17,7 +17,9 @@ struct Params {
 }
 
 #[derive(Serialize)]
-struct State {
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "StreamState"))]
+pub(in crate::views) struct State {
+    #[cfg_attr(test, ts(type = "'not_found' | 'exists' | 'deleted' | 'tombstoned'"))]
     status: &'static str,
     /// The revision of the last event that was appended.
     revision: Option<String>,

@@ -23,7 +23,8 @@ struct Params {
 }
 
 #[derive(Serialize)]
-struct GraphView {
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "Graph"))]
+pub(in crate::views) struct GraphView {
     owner: Option<String>,
     exchanges: Vec<ExchangeRow>,
     bindings: Vec<BindingRow>,
@@ -33,6 +34,7 @@ struct GraphView {
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "ExchangePermissions"))]
 struct Permissions {
     bind: bool,
     publish: bool,
@@ -40,6 +42,7 @@ struct Permissions {
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "Binding"))]
 struct BindingRow {
     id: String,
     source: String,

@@ -22,7 +22,8 @@ struct Params {
 }
 
 #[derive(Serialize)]
-struct PathView {
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "Path"))]
+pub(in crate::views) struct PathView {
     steps: Vec<Step>,
     is_truncated: bool,
     destinations: usize,
@@ -31,6 +32,7 @@ struct PathView {
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "PathStep"))]
 struct Step {
     source: String,
     to: Target,

@@ -4,6 +4,7 @@ use kontiki_broker::exchanges::{BindingTarget, Description};
 use serde::{Deserialize, Serialize};
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "Exchange"))]
 pub(super) struct ExchangeRow {
     name: String,
     kind: String,
@@ -33,6 +34,7 @@ impl ExchangeRow {
 }
 
 #[derive(Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(tag = "kind", content = "name", rename_all = "lowercase", deny_unknown_fields)]
 pub(super) enum Target {
     Queue(String),

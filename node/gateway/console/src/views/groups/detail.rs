@@ -35,7 +35,8 @@ struct Params {
 }
 
 #[derive(Serialize)]
-struct Group {
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(in crate::views) struct Group {
     state: &'static str,
     problems: Vec<Problem>,
     assignor: String,
@@ -53,6 +54,7 @@ struct Group {
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 struct Failed {
     topic: String,
     queue: String,
@@ -61,12 +63,14 @@ struct Failed {
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "GroupPermissions"))]
 struct Can {
     reset: bool,
     delete: bool,
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 struct Member {
     id: String,
     client: String,
@@ -78,6 +82,7 @@ struct Member {
 }
 
 #[derive(Clone, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "GroupPartition"))]
 struct Partition {
     topic: String,
     partition: u32,

@@ -12,6 +12,7 @@ use crate::views::{Badge, attention, sort_key};
 const TOPICS_MAX: usize = 3;
 
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "GroupRow"))]
 pub(in crate::views) struct Row {
     name: String,
     notes: Vec<Badge>,
@@ -23,7 +24,8 @@ pub(in crate::views) struct Row {
 }
 
 #[derive(Serialize)]
-struct Groups<'a> {
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(in crate::views) struct Groups<'a> {
     #[serde(flatten)]
     list: ListPage<Row>,
     silent: &'a [u32],

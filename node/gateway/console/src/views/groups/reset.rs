@@ -40,7 +40,8 @@ enum Target {
 }
 
 #[derive(Serialize)]
-struct Change {
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "OffsetChange"))]
+pub(in crate::views) struct Change {
     topic: String,
     partition: u32,
     before: Option<String>,

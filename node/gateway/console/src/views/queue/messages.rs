@@ -58,9 +58,11 @@ struct MessageParams {
 }
 
 #[derive(Serialize)]
-struct Row {
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "Message"))]
+pub(in crate::views) struct Row {
     id: String,
     offset: Option<String>,
+    #[cfg_attr(test, ts(type = "'available' | 'leased' | 'scheduled' | 'moving' | 'kept'"))]
     state: &'static str,
     /// Whether a grace period holds the message, which is then scheduled without a time.
     is_held: bool,

@@ -25,7 +25,8 @@ const CONSUMERS_MAX: usize = 100;
 const CATALOG_PAGE: u32 = 1_000;
 
 #[derive(Serialize)]
-struct Setting {
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "QueueSetting"))]
+pub(in crate::views) struct Setting {
     name: String,
     value: String,
     is_default: bool,

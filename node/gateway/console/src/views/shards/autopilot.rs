@@ -7,7 +7,9 @@ use serde::Serialize;
 const MOVES_MAX: usize = 20;
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub(super) struct Autopilot {
+    #[cfg_attr(test, ts(type = "'off' | 'repair' | 'balance'"))]
     mode: &'static str,
     /// Number of pinned shards, on all pages of the list.
     pinned: usize,
@@ -17,6 +19,7 @@ pub(super) struct Autopilot {
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "ReplicaMove"))]
 struct Move {
     shard: u32,
     from: Vec<u32>,
@@ -30,6 +33,7 @@ struct Move {
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 struct CopyProgress {
     node: u32,
     sent_bytes: u64,

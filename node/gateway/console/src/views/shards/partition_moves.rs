@@ -7,6 +7,7 @@ use serde::Serialize;
 const MOVES_MAX: usize = 20;
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub(super) struct PartitionMoves {
     /// Moves that are copying come first.
     moves: Vec<Move>,
@@ -14,6 +15,7 @@ pub(super) struct PartitionMoves {
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "PartitionMove"))]
 struct Move {
     /// Empty if the user may not see the name.
     topic: String,

@@ -73,7 +73,8 @@ pub(super) async fn topic(request: &ViewRequest<'_>) -> Result<String, Error> {
 }
 
 #[derive(Clone, Serialize)]
-struct Partition {
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "TopicPartition"))]
+pub(in crate::views) struct Partition {
     name: String,
     shard: u32,
     leader: Option<u32>,

@@ -87,7 +87,8 @@ impl ScanQuery {
 }
 
 #[derive(Serialize)]
-struct Row {
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "TopicRecord"))]
+pub(in crate::views) struct Row {
     partition: u32,
     offset: String,
     time_ms: i64,
@@ -96,6 +97,7 @@ struct Row {
     value: Option<Content>,
     /// Only on the page of one record.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
     headers: Option<Vec<Header>>,
 }
 

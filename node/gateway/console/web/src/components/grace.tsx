@@ -2,11 +2,7 @@
 
 import type { VNode } from 'preact';
 import { age, time } from '../format';
-
-export interface Grace {
-  until_ms: number;
-  remaining_s: number;
-}
+import type { Grace } from '../generated/responses';
 
 export const graceEnd = ({ until_ms, remaining_s }: Grace): string =>
   `in ${age(remaining_s)}, at ${time(until_ms)}`;

@@ -3,25 +3,10 @@
 import type { VNode } from 'preact';
 import { useMemo } from 'preact/hooks';
 import { bytes, time } from '../format';
+import type { Content, Header } from '../generated/responses';
 import { hexDump, indentJson, spacedHex, visible } from './content';
 import { Prose } from './text';
 import './message.css';
-
-export interface Content {
-  /** `decoded` is JSON that was decoded with a registered schema. */
-  format: 'text' | 'json' | 'decoded' | 'hex';
-  text: string;
-  /** The stored size. */
-  bytes: number;
-  is_truncated: boolean;
-  /** The reason why a value that names a schema is shown as stored. */
-  problem?: string;
-}
-
-export interface Header {
-  name: string;
-  value: Content | null;
-}
 
 const FORMATS = { text: 'Text', json: 'JSON', decoded: 'Decoded with its schema', hex: 'Binary' };
 

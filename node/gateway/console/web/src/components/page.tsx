@@ -3,10 +3,11 @@
 import type { ComponentChildren, VNode } from 'preact';
 import { useEffect } from 'preact/hooks';
 import type { Loading } from '../api';
+import type { Note } from '../generated/responses';
 import { currentPath, href, useQuery } from '../router';
 import { useSession } from '../session';
 import { visibleName } from './content';
-import { Badges, ErrorText, type Note } from './text';
+import { Badges, ErrorText } from './text';
 
 interface PageProps {
   title: string;

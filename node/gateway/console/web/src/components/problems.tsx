@@ -1,12 +1,8 @@
 // The broker's findings on one object, each with its clients and the next step.
 
 import type { VNode } from 'preact';
-import { Name, type Note, Prose } from './text';
-
-export interface Problem extends Note {
-  advice: string;
-  clients: string[];
-}
+import type { Problem } from '../generated/responses';
+import { Name, Prose } from './text';
 
 export function Clients({ clients }: { clients: string[] }): VNode | null {
   if (clients.length === 0) return null;

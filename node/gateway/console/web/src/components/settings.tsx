@@ -4,18 +4,16 @@ import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import { useApi } from '../api';
 import { age, bytes, UNKNOWN } from '../format';
+import type { QueueSetting } from '../generated/responses';
 import { Field, type Values } from './action';
 import { Loaded } from './page';
 import { type Column, Table } from './table';
 import { Badges, Name } from './text';
 import './settings.css';
 
-export interface Setting {
-  name: string;
-  value: string;
+export interface Setting extends QueueSetting {
   /** The value after a reset, which for a topic depends on how it was created. */
   default?: string;
-  is_default: boolean;
 }
 
 /** Returns a duration or size in a readable unit. */

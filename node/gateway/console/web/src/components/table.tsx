@@ -4,6 +4,7 @@ import type { ComponentChildren, VNode } from 'preact';
 import { useLayoutEffect, useRef } from 'preact/hooks';
 import { useApi } from '../api';
 import { count, UNKNOWN } from '../format';
+import type { ListPage } from '../generated/responses';
 import { hrefWith, navigate, type Params, useQuery } from '../router';
 import { enteredName } from './content';
 import { Loaded } from './page';
@@ -95,16 +96,6 @@ export function Table<T>({ label, columns: all, rows, rowKey, empty }: TableProp
   );
 }
 
-/** One page of a list, as `ListQuery::select` returns it. */
-export interface ListPage<T> {
-  rows: T[];
-  total: number;
-  found: number;
-  page: number;
-  pages: number;
-  silent?: number[];
-}
-
 /** A search field that is bound to the query parameter `search`. */
 export function Search({
   label,
@@ -151,6 +142,9 @@ export function Pager({ page, pages }: { page: number; pages: number }): VNode |
   );
 }
 
+/** Some lists also name the nodes that did not respond. */
+type ListResponse<T> = ListPage<T> & { silent?: number[] };
+
 interface ListProps<T, Extra> extends Omit<TableProps<T>, 'rows'> {
   /** The route under `/api/`. */
   path: string;
@@ -166,7 +160,7 @@ export function List<T, Extra = unknown>(props: ListProps<T, Extra>): VNode {
   const { path, params, intervalMs, empty, header, ...table } = props;
   const { search, sort, page, size } = useQuery();
   const query = { ...params, search: search && enteredName(search), sort, page, size };
-  const state = useApi<ListPage<T> & Extra>(path, query, { intervalMs, keepsData: true });
+  const state = useApi<ListResponse<T> & Extra>(path, query, { intervalMs, keepsData: true });
   const { found, total } = state.data ?? {};
   return (
     <>

@@ -1,13 +1,9 @@
 // Small pieces of text: names, badges and lists of facts.
 
 import { type ComponentChildren, Fragment, type VNode } from 'preact';
+import type { Note } from '../generated/responses';
 import { href } from '../router';
 import { visibleName } from './content';
-
-export interface Note {
-  level: 'good' | 'notice' | 'warning' | 'critical' | 'plain';
-  text: string;
-}
 
 export function Badges({ notes }: { notes: Note[] }): VNode {
   return (

@@ -1,7 +1,5 @@
 // The data of the access routes.
 
-import type { Owned } from '../../components/owner';
-
 /** The response of `/api/access`. */
 export interface Access {
   has_logins: boolean;
@@ -9,34 +7,6 @@ export interface Access {
   /** The names of all roles; empty without `can.describe`. */
   roles: string[];
   can: { describe: boolean; alter: boolean };
-}
-
-export interface User {
-  name: string;
-  is_stored: boolean;
-  is_file_administrator: boolean;
-  roles: string[];
-  is_disabled: boolean;
-  has_password: boolean;
-  /** Null for a name that is not stored. */
-  origin: 'local' | 'external' | 'unknown' | null;
-  access_keys: number;
-  /** Null if the nodes' defaults apply. */
-  limits: { connections: number; requests_per_s: number; bytes_per_s: number } | null;
-  connections: number | null;
-}
-
-export interface Rule extends Owned {
-  /** The rule in the syntax of the command line. */
-  name: string;
-  number: string;
-  allow: boolean;
-  user: string | null;
-  role: string | null;
-  rights: string[];
-  kind: string;
-  pattern: string;
-  is_acl: boolean;
 }
 
 export const ADMINISTRATOR = 'administrator';

@@ -3,20 +3,14 @@
 import type { ComponentChildren, VNode } from 'preact';
 import { post } from '../../api';
 import { Action, Field, type Values } from '../../components/action';
-import { OWNER, type Owned } from '../../components/owner';
+import { OWNER } from '../../components/owner';
 import { type Column, List } from '../../components/table';
 import { Badges, Name } from '../../components/text';
 import { count } from '../../format';
+import type { Role } from '../../generated/responses';
 import { href } from '../../router';
 import { type Access, MEANINGS } from './model';
 import { RoleLink } from './parts';
-
-interface Role extends Owned {
-  name: string;
-  is_built_in: boolean;
-  users: number;
-  rules: number;
-}
 
 export function CreateRole({ access }: { access: Access }): VNode {
   const create = async ({ name }: Values): Promise<undefined> => {

@@ -7,8 +7,9 @@ import { Action, Field, type Values } from '../../components/action';
 import { OWNER } from '../../components/owner';
 import { type Column, List } from '../../components/table';
 import { Badges, Name, Prose } from '../../components/text';
+import type { Rule } from '../../generated/responses';
 import { hrefWith } from '../../router';
-import { type Access, ADMINISTRATOR, KINDS, MEANINGS, RIGHTS, type Rule } from './model';
+import { type Access, ADMINISTRATOR, KINDS, MEANINGS, RIGHTS } from './model';
 import { Choices, chosen, Options, RoleLink, UserLink } from './parts';
 
 /** The user or role that a list is limited to, and that a new rule is for at first. */

@@ -5,22 +5,14 @@ import { ownerColumn } from '../../components/owner';
 import { Section } from '../../components/page';
 import { type Column, Table } from '../../components/table';
 import { Facts, Name, Unresponsive } from '../../components/text';
+import type { User, UserView } from '../../generated/responses';
 import { Check } from './check';
-import { type Access, CERTIFICATE_PREFIX, type User } from './model';
+import { type Access, CERTIFICATE_PREFIX } from './model';
 import { UserLink } from './parts';
 import { AddRule, Rules } from './rules';
 import { connections, credentials, limits, roles } from './users';
 
-type Permission = [host: string, patterns: Record<string, string> | null];
-
-export interface UserView extends User {
-  /** Whether a restore or an import left a password that nothing matches. 0.3.0 omits it. */
-  has_lost_password?: boolean;
-  permissions: Permission[];
-  /** The owners of the permissions, by virtual host. */
-  owners: Record<string, string>;
-  silent: number[];
-}
+type Permission = UserView['permissions'][number];
 
 const PERMISSION_COLUMNS: Column<Permission>[] = [
   { title: 'Virtual host', cell: ([host]) => <Name name={host} /> },

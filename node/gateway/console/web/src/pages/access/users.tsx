@@ -4,8 +4,9 @@ import { type ComponentChildren, Fragment, type VNode } from 'preact';
 import { type Column, List } from '../../components/table';
 import { Badges, Name } from '../../components/text';
 import { bytes, count, plural, UNKNOWN } from '../../format';
+import type { User } from '../../generated/responses';
 import { href, hrefWith, useQuery } from '../../router';
-import { ADMINISTRATOR, type User } from './model';
+import { ADMINISTRATOR } from './model';
 import { RoleLink, UserLink } from './parts';
 
 export function roles(user: User): ComponentChildren {

@@ -6,21 +6,8 @@ import { Action } from '../../components/action';
 import type { Column } from '../../components/table';
 import { Badges, Facts, Name } from '../../components/text';
 import { age, bytes, UNKNOWN } from '../../format';
+import type { Connection } from '../../generated/responses';
 import { href } from '../../router';
-
-export interface Connection {
-  /** The client's address. */
-  name: string;
-  node: number;
-  id: number;
-  protocol: string;
-  user: string | null;
-  client_name: string | null;
-  is_encrypted: boolean;
-  age: number;
-  bytes_in: number;
-  bytes_out: number;
-}
 
 const PROTOCOLS = new Map([
   ['amqp', 'AMQP'],

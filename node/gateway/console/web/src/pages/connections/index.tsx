@@ -3,20 +3,15 @@
 import type { VNode } from 'preact';
 import { useApi } from '../../api';
 import { Contents, Loaded, Page } from '../../components/page';
-import { type ListPage, Pager, Search, Table } from '../../components/table';
+import { Pager, Search, Table } from '../../components/table';
 import { Name, Unresponsive } from '../../components/text';
 import { count } from '../../format';
+import type { ConnectionsView } from '../../generated/responses';
 import { hrefWith, useQuery } from '../../router';
-import { type Connection, columns, protocolName } from './columns';
+import { columns, protocolName } from './columns';
 import './connections.css';
 
-interface View extends ListPage<Connection> {
-  rows_max: number;
-  protocols: Record<string, number>;
-  can: { see_all: boolean; close: boolean };
-}
-
-function Protocols({ view }: { view: View }): VNode {
+function Protocols({ view }: { view: ConnectionsView }): VNode {
   const { protocol: current = '' } = useQuery();
   const counts = { ...(current && { [current]: 0 }), ...view.protocols };
   const all: [string, number][] = [['', view.total], ...Object.entries(counts).sort()];
@@ -38,7 +33,7 @@ function Protocols({ view }: { view: View }): VNode {
 function Connections(): VNode {
   const { user, protocol, search, sort, page, size } = useQuery();
   const query = { user, protocol, search, sort, page, size };
-  const state = useApi<View>('connections', query, { keepsData: true });
+  const state = useApi<ConnectionsView>('connections', query, { keepsData: true });
   return (
     <Loaded state={state}>
       {(view) => (

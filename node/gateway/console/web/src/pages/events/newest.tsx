@@ -9,8 +9,8 @@ import { ScanProgress, TextSearch, useScan } from '../../components/scan';
 import { type Column, Table } from '../../components/table';
 import { Name } from '../../components/text';
 import { time } from '../../format';
+import type { StoredEvent } from '../../generated/responses';
 import { href, hrefWith, navigate, useQuery } from '../../router';
-import type { StoredEvent } from './event';
 import { Tags } from './tags';
 import './events.css';
 

@@ -6,8 +6,9 @@ import { Action, Field, type Values } from '../../components/action';
 import { MessageFields, newContent } from '../../components/compose';
 import { Facts, Name } from '../../components/text';
 import { plural } from '../../format';
+import type { Binding, Exchange } from '../../generated/responses';
 import { href, navigate } from '../../router';
-import { type Binding, baseKind, type Exchange } from './graph';
+import { baseKind } from './graph';
 
 interface Props {
   exchange: Exchange;

@@ -5,8 +5,9 @@ import { OWNER } from '../../components/owner';
 import { type Column, Table } from '../../components/table';
 import { Badges, Name } from '../../components/text';
 import { count, plural } from '../../format';
+import type { Binding, Graph } from '../../generated/responses';
 import { Unbind } from './actions';
-import { type Binding, findExchange, type Graph } from './graph';
+import { findExchange } from './graph';
 
 const EXAMPLES_MAX = 5;
 

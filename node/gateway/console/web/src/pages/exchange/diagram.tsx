@@ -1,8 +1,9 @@
 // Draws exchanges, bindings and the path of a message.
 
 import type { VNode } from 'preact';
+import type { Graph, Path } from '../../generated/responses';
 import { href } from '../../router';
-import { baseKind, findExchange, type Graph, linksOf, type Path, stepId, targetId } from './graph';
+import { baseKind, findExchange, linksOf, stepId, targetId } from './graph';
 import { type Arrow, type Box, CURVE_WIDTH, LINE_HEIGHT, layOut } from './layout';
 
 function ArrowShape({ arrow, x }: { arrow: Arrow; x: number }): VNode {

@@ -1,58 +1,9 @@
 // The data of the page, and the links that the diagram draws from it.
 
-import type { Owned } from '../../components/owner';
-
-export interface Exchange {
-  name: string;
-  kind: string;
-  alternate: string | null;
-  options: string[];
-  /** The number of all its bindings, including those that the page does not have. */
-  bindings: number;
-}
-
-export interface Target {
-  kind: 'queue' | 'topic' | 'exchange';
-  name: string;
-}
-
-export interface Binding extends Owned {
-  id: string;
-  source: string;
-  to: Target;
-  key: string;
-  is_nats: boolean;
-  arguments: string;
-  filter: string | null;
-  is_suspended: boolean;
-  can_unbind: boolean;
-}
-
-export interface Graph extends Owned {
-  exchanges: Exchange[];
-  bindings: Binding[];
-  has_more_sources: boolean;
-  is_search_incomplete: boolean;
-  can: { bind: boolean; publish: boolean; delete: boolean };
-}
-
-export interface Step {
-  source: string;
-  to: Target;
-  is_alternate: boolean;
-}
-
-/** The path that a message would take. */
-export interface Path {
-  steps: Step[];
-  is_truncated: boolean;
-  destinations: number;
-  has_hidden: boolean;
-  filter_errors: number | null;
-}
+import type { Binding, Exchange, Graph, Path, PathStep, Target } from '../../generated/responses';
 
 /** All bindings from one exchange to one destination, or the route to an alternate exchange. */
-export interface Link extends Step {
+export interface Link extends PathStep {
   labels: string[];
   isTaken: boolean;
 }
@@ -76,7 +27,7 @@ export const findExchange = (graph: Graph, name: string): Exchange | undefined =
 
 export const targetId = ({ kind, name }: Target): string => `${kind} ${name}`;
 
-export const stepId = (step: Step): string =>
+export const stepId = (step: PathStep): string =>
   JSON.stringify([step.source, targetId(step.to), step.is_alternate]);
 
 function labelsOf(binding: Binding): string[] {
@@ -88,7 +39,7 @@ function labelsOf(binding: Binding): string[] {
 /** Returns the links of the graph, and those of the path that the graph omits. */
 export function linksOf(graph: Graph, path?: Path): Link[] {
   const links = new Map<string, Link>();
-  const linkOf = (step: Step): Link => {
+  const linkOf = (step: PathStep): Link => {
     const link = links.get(stepId(step)) ?? { ...step, labels: [], isTaken: false };
     links.set(stepId(step), link);
     return link;

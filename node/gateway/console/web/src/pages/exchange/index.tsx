@@ -6,12 +6,13 @@ import { useApi } from '../../api';
 import { Owner } from '../../components/owner';
 import { Loaded, Page, Section } from '../../components/page';
 import { Search } from '../../components/table';
-import { ErrorText, Name, type Note } from '../../components/text';
+import { ErrorText, Name } from '../../components/text';
+import type { Exchange, Graph, Note, Path } from '../../generated/responses';
 import { useQuery } from '../../router';
 import { Bind, Delete, Publish } from './actions';
 import { Bindings, Omissions } from './bindings';
 import { Diagram } from './diagram';
-import { baseKind, type Exchange, findExchange, type Graph, KINDS, type Path } from './graph';
+import { baseKind, findExchange, KINDS } from './graph';
 import { type Trial, TrialForm, TrialResult } from './trial';
 import './exchange.css';
 

@@ -3,7 +3,8 @@
 // Links connect only adjacent columns, so none crosses a box. A destination that an earlier column
 // has already is repeated, without its own links. That also ends cycles.
 
-import { type Link, type Target, targetId } from './graph';
+import type { Target } from '../../generated/responses';
+import { type Link, targetId } from './graph';
 
 export const LINE_HEIGHT = 14;
 /** The width of the curved part of a link. Its labels are on the straight part. */

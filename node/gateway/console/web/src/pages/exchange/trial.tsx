@@ -4,7 +4,8 @@ import type { VNode } from 'preact';
 import { Field, valuesOf } from '../../components/action';
 import { Name } from '../../components/text';
 import { count, plural } from '../../format';
-import { findExchange, type Graph, type Path, targetId } from './graph';
+import type { Graph, Path } from '../../generated/responses';
+import { findExchange, targetId } from './graph';
 
 const LISTED_MAX = 20;
 

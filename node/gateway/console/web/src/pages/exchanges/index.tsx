@@ -5,7 +5,7 @@ import { Page } from '../../components/page';
 import { type Column, List } from '../../components/table';
 import { Name } from '../../components/text';
 import { count } from '../../format';
-import type { Exchange } from '../exchange/graph';
+import type { Exchange } from '../../generated/responses';
 import { CreateExchange } from './create';
 
 const COLUMNS: Column<Exchange>[] = [

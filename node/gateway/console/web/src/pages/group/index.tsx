@@ -7,12 +7,12 @@ import { Action } from '../../components/action';
 import { HistoryCharts } from '../../components/chart';
 import { Loaded, Page, Tabs } from '../../components/page';
 import { Problems } from '../../components/problems';
-import { Figures, Name, type Note } from '../../components/text';
+import { Figures, Name } from '../../components/text';
 import { age, count, plural } from '../../format';
+import type { Group, Note } from '../../generated/responses';
 import { navigate, useQuery } from '../../router';
 import { ResetButton } from './reset';
 import { FailedRecords, Members, Partitions } from './tables';
-import type { Group } from './types';
 
 /** Each request looks up every partition, so a group with many is polled less often. */
 const intervalFor = (partitions: number): number => 2_000 * Math.ceil((partitions + 1) / 250);

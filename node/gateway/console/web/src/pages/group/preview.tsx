@@ -4,20 +4,11 @@ import type { VNode } from 'preact';
 import { type Column, Table } from '../../components/table';
 import { Name } from '../../components/text';
 import { count, plural } from '../../format';
+import type { OffsetChange } from '../../generated/responses';
 
 const ROWS_MAX = 100;
 
-export interface Change {
-  topic: string;
-  partition: number;
-  before: string | null;
-  offset: string;
-  lag_before: number;
-  lag: number;
-  is_clamped: boolean;
-}
-
-const COLUMNS: Column<Change>[] = [
+const COLUMNS: Column<OffsetChange>[] = [
   { title: 'Partition', cell: (row) => <Name name={`${row.topic} / ${row.partition}`} /> },
   { title: 'Old offset', isNumber: true, cell: (row) => row.before ?? 'none' },
   { title: 'New offset', isNumber: true, cell: (row) => row.offset },
@@ -25,9 +16,9 @@ const COLUMNS: Column<Change>[] = [
   { title: 'New lag', isNumber: true, cell: (row) => count(row.lag) },
 ];
 
-const distance = (change: Change): number => change.lag - change.lag_before;
+const distance = (change: OffsetChange): number => change.lag - change.lag_before;
 
-export function Preview({ changes }: { changes: Change[] }): VNode {
+export function Preview({ changes }: { changes: OffsetChange[] }): VNode {
   const total = (sign: number): number =>
     changes.reduce((sum, change) => sum + Math.max(0, sign * distance(change)), 0);
   const clamped = changes.filter((change) => change.is_clamped).length;

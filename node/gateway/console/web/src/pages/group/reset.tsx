@@ -6,9 +6,9 @@ import { post, toApiError } from '../../api';
 import { CloseButton, Dialog, Field, type Values, valuesOf } from '../../components/action';
 import { ErrorText } from '../../components/text';
 import { plural } from '../../format';
+import type { Group, OffsetChange } from '../../generated/responses';
 import { useSession } from '../../session';
-import { type Change, Preview } from './preview';
-import type { Group } from './types';
+import { Preview } from './preview';
 
 interface ResetProps {
   name: string;
@@ -74,7 +74,7 @@ function ScopeFields({ group }: { group: Group }): VNode {
 }
 
 interface ResetState {
-  changes?: Change[];
+  changes?: OffsetChange[];
   /** Whether `changes` replaces a preview that was out of date. */
   isRenewed?: boolean;
   error?: Error;
@@ -82,16 +82,16 @@ interface ResetState {
   reset?: number;
 }
 
-function preview(name: string, values: Values): Promise<{ changes: Change[] }> {
+function preview(name: string, values: Values): Promise<{ changes: OffsetChange[] }> {
   const topic = values.topic || null;
   const partition = values.partition ? Number(values.partition) : null;
   return post('group/preview-reset', { name, topic, partition, to: target(values) });
 }
 
-const oldOffsets = (changes: Change[]): string =>
+const oldOffsets = (changes: OffsetChange[]): string =>
   JSON.stringify(changes.map(({ topic, partition, before }) => [topic, partition, before]));
 
-async function apply(name: string, values: Values, changes: Change[]): Promise<ResetState> {
+async function apply(name: string, values: Values, changes: OffsetChange[]): Promise<ResetState> {
   // After a further commit, the same offsets would skip or repeat other records than were shown.
   const current = await preview(name, values);
   if (oldOffsets(current.changes) !== oldOffsets(changes)) return { ...current, isRenewed: true };

@@ -4,9 +4,9 @@ import type { VNode } from 'preact';
 import { type Column, Pager, Search, Table } from '../../components/table';
 import { Name } from '../../components/text';
 import { age, count, plural, UNKNOWN } from '../../format';
-import type { Failed, Group, Member, Partition } from './types';
+import type { Failed, Group, GroupPartition, Member } from '../../generated/responses';
 
-const LAG_COLUMNS: Column<Partition>[] = [
+const LAG_COLUMNS: Column<GroupPartition>[] = [
   {
     title: 'Partition',
     sort: 'name',
@@ -26,7 +26,7 @@ const LAG_COLUMNS: Column<Partition>[] = [
   },
 ];
 
-const SHARE_COLUMNS: Column<Partition>[] = [
+const SHARE_COLUMNS: Column<GroupPartition>[] = [
   ...LAG_COLUMNS,
   {
     title: 'Start',
@@ -41,7 +41,7 @@ const SHARE_COLUMNS: Column<Partition>[] = [
   },
 ];
 
-const PARTITION_COLUMNS: Column<Partition>[] = [
+const PARTITION_COLUMNS: Column<GroupPartition>[] = [
   ...LAG_COLUMNS,
   {
     title: 'Committed',

@@ -4,18 +4,9 @@ import { Fragment, type VNode } from 'preact';
 import { useApi } from '../../api';
 import { Page } from '../../components/page';
 import { type Column, List } from '../../components/table';
-import { Badges, Name, type Note } from '../../components/text';
+import { Badges, Name } from '../../components/text';
 import { count, UNKNOWN } from '../../format';
-
-export interface GroupRow {
-  name: string;
-  notes: Note[];
-  state: string;
-  members: number;
-  lag: number | null;
-  topics: string[];
-  more_topics: number;
-}
+import type { GroupRow, Groups } from '../../generated/responses';
 
 function Topics({ group }: { group: GroupRow }): VNode {
   return (
@@ -58,7 +49,7 @@ const COLUMNS: Column<GroupRow>[] = [
 ];
 
 export function GroupsPage(): VNode {
-  const { data } = useApi<{ is_complete: boolean }>('groups', { size: 1 });
+  const { data } = useApi<Groups>('groups', { size: 1 });
   const isIncomplete = data?.is_complete === false;
   return (
     <Page title="Consumer groups">

@@ -6,10 +6,10 @@ import { useApi } from '../../api';
 import { Field, valuesOf } from '../../components/action';
 import { Contents, Loaded, Page, Section } from '../../components/page';
 import { Facts, Prose } from '../../components/text';
+import type { Report } from '../../generated/responses';
 import { href, navigate, useQuery } from '../../router';
 import { Outcome } from './outcome';
 import { RecordSection, recordId } from './record';
-import type { Report } from './report';
 import { Timeline } from './timeline';
 import './messages.css';
 

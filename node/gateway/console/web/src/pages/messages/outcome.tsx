@@ -1,11 +1,12 @@
 // The answer to "where is it now?".
 
 import type { VNode } from 'preact';
-import { Badges, Name, type Note } from '../../components/text';
+import { Badges, Name } from '../../components/text';
 import { time } from '../../format';
-import { isDeparture, type Message, STEPS } from './report';
+import type { FoundMessage, Note } from '../../generated/responses';
+import { isDeparture, STEPS } from './report';
 
-const STATES: Record<Message['state'], [title: string, text: string]> = {
+const STATES: Record<FoundMessage['state'], [title: string, text: string]> = {
   available: ['Waiting', 'for a consumer in queue'],
   kept: ['Kept', 'as a dead letter in queue'],
   scheduled: ['Scheduled', 'for a later delivery in queue'],
@@ -15,8 +16,8 @@ const STATES: Record<Message['state'], [title: string, text: string]> = {
 };
 
 /** Returns the messages at which the history ends. An exchange can make several copies. */
-function endsOf(messages: Message[]): Message[] {
-  const hasContinued = (message: Message, at: number): boolean => {
+function endsOf(messages: FoundMessage[]): FoundMessage[] {
+  const hasContinued = (message: FoundMessage, at: number): boolean => {
     if (message.state !== 'removed') return false;
     const last = message.steps.at(-1);
     if (last && message.is_tracked && !isDeparture(last)) return false;
@@ -31,7 +32,7 @@ function endsOf(messages: Message[]): Message[] {
   );
 }
 
-function describe({ state, steps, is_tracked }: Message): [Note, string] {
+function describe({ state, steps, is_tracked }: FoundMessage): [Note, string] {
   const last = steps.at(-1);
   if (state === 'removed' && is_tracked && last) {
     const [text, level] = STEPS[last.kind];
@@ -41,7 +42,7 @@ function describe({ state, steps, is_tracked }: Message): [Note, string] {
   return [{ level: 'notice', text }, rest];
 }
 
-export function Outcome({ messages }: { messages: Message[] }): VNode {
+export function Outcome({ messages }: { messages: FoundMessage[] }): VNode {
   return (
     <ul class="messages-outcome card" aria-label="Current state">
       {endsOf(messages).map((message) => {

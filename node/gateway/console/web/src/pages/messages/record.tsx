@@ -3,10 +3,10 @@
 import type { VNode } from 'preact';
 import { Section } from '../../components/page';
 import { type Column, Table } from '../../components/table';
-import { Badges, Facts, Name, type Note } from '../../components/text';
+import { Badges, Facts, Name } from '../../components/text';
 import { time } from '../../format';
+import type { FoundRecord, Note, Reader } from '../../generated/responses';
 import { href } from '../../router';
-import type { FoundRecord, Reader } from './report';
 
 const PASSED: Note = { level: 'good', text: 'has passed it' };
 const BEHIND: Note = { level: 'warning', text: 'has not passed it' };

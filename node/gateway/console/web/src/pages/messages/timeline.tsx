@@ -3,15 +3,16 @@
 import type { VNode } from 'preact';
 import { Name } from '../../components/text';
 import { age, plural, rate, time } from '../../format';
+import type { FoundMessage, MessageStep } from '../../generated/responses';
 import { href } from '../../router';
-import { type Message, STEPS, type Step } from './report';
+import { STEPS } from './report';
 
 function elapsed(ms: number): string {
   if (ms < 1_000) return `${ms} ms`;
   return ms < 120_000 ? `${rate(ms / 1_000)} s` : age(ms / 1_000);
 }
 
-function Time({ step: { time_ms }, startMs }: { step: Step; startMs: number }): VNode {
+function Time({ step: { time_ms }, startMs }: { step: MessageStep; startMs: number }): VNode {
   if (time_ms === null) return <span class="messages-time">Unknown time</span>;
   return (
     <span class="messages-time">
@@ -23,7 +24,7 @@ function Time({ step: { time_ms }, startMs }: { step: Step; startMs: number }): 
   );
 }
 
-function StepItem({ step, startMs }: { step: Step; startMs: number }): VNode {
+function StepItem({ step, startMs }: { step: MessageStep; startMs: number }): VNode {
   const { kind, consumer, other_queue, reason, error } = step;
   const [title, level] = STEPS[kind];
   return (
@@ -54,7 +55,7 @@ function StepItem({ step, startMs }: { step: Step; startMs: number }): VNode {
   );
 }
 
-function Stay({ message, startMs }: { message: Message; startMs: number }): VNode {
+function Stay({ message, startMs }: { message: FoundMessage; startMs: number }): VNode {
   const { queue, id, steps, steps_omitted } = message;
   return (
     <li class="card">
@@ -85,7 +86,7 @@ function Stay({ message, startMs }: { message: Message; startMs: number }): VNod
   );
 }
 
-export function Timeline({ messages }: { messages: Message[] }): VNode {
+export function Timeline({ messages }: { messages: FoundMessage[] }): VNode {
   const times = messages.flatMap(({ steps }) => steps.flatMap(({ time_ms }) => time_ms ?? []));
   const startMs = Math.min(...times);
   return (

@@ -5,6 +5,7 @@ import { Section } from '../../components/page';
 import { Clients } from '../../components/problems';
 import { Name, Prose } from '../../components/text';
 import { count, plural } from '../../format';
+import type { Finding } from '../../generated/responses';
 import { href } from '../../router';
 import { subscriptionHref } from '../subscriptions';
 
@@ -44,15 +45,6 @@ const OBJECTS = {
 
 /** The kinds whose text says no more than their title and count. */
 const SELF_EXPLANATORY = ['no_consumer', 'dead_letters', 'group_stopped'];
-
-export interface Finding {
-  kind: string;
-  object: keyof typeof OBJECTS;
-  title: string;
-  advice: string;
-  objects: { name: string; count: number; text: string; clients: string[] }[];
-  more: number;
-}
 
 /** Returns the names that the findings link to on the page `path`. */
 export function linkedNames(findings: Finding[], path: string): Set<string> {

@@ -3,25 +3,12 @@
 import type { VNode } from 'preact';
 import { Section } from '../../components/page';
 import { type Column, Table } from '../../components/table';
-import { Badges, Name, type Note } from '../../components/text';
+import { Badges, Name } from '../../components/text';
 import { age, count } from '../../format';
+import type { Note, Overview } from '../../generated/responses';
 import { href } from '../../router';
-import type { GroupRow } from '../groups';
-import { type Subscription, subscriptionHref } from '../subscriptions';
-import { type Finding, linkedNames } from './attention';
-
-export interface BacklogLists {
-  attention: Finding[];
-  longest: {
-    name: string;
-    notes: Note[];
-    available: number;
-    held?: number;
-    oldest_s: number | null;
-  }[];
-  lagging_groups: GroupRow[];
-  behind: Subscription[];
-}
+import { subscriptionHref } from '../subscriptions';
+import { linkedNames } from './attention';
 
 interface Backlog {
   kind: string;
@@ -29,7 +16,7 @@ interface Backlog {
   notes: Note[];
   url: string;
   size: number | null;
-  held?: number;
+  held?: number | null;
   oldest_s?: number | null;
 }
 
@@ -56,7 +43,7 @@ const COLUMNS: Column<Backlog>[] = [
   { title: 'Oldest', isNumber: true, cell: (row) => age(row.oldest_s) },
 ];
 
-export function Backlogs({ lists }: { lists: BacklogLists }): VNode | null {
+export function Backlogs({ lists }: { lists: Overview }): VNode | null {
   const others = <T extends { name: string }>(rows: T[], path: string): T[] => {
     const linked = linkedNames(lists.attention, path);
     return rows.filter(({ name }) => !linked.has(name));

@@ -2,23 +2,15 @@
 
 import type { VNode } from 'preact';
 import { useApi } from '../../api';
-import { type Grace, graceEnd } from '../../components/grace';
+import { graceEnd } from '../../components/grace';
 import { Loaded, Section } from '../../components/page';
 import { type Column, Table } from '../../components/table';
 import { Badges, Facts, Name } from '../../components/text';
 import { age, plural, time } from '../../format';
-import type { Age } from '../../session';
+import type { Backups, Grace } from '../../generated/responses';
 
 /** The estimates are read from the leaders of all partitions. */
 const EXPIRING_INTERVAL_MS = 30_000;
-
-export interface Backups {
-  last: Age | null;
-  age_max_s: number | null;
-  is_overdue: boolean;
-  standby: string | null;
-  promoted_from: string | null;
-}
 
 export function OverdueBackup({ backups }: { backups?: Backups | null }): VNode | null {
   if (!backups?.is_overdue) return null;

@@ -3,38 +3,9 @@
 import type { VNode } from 'preact';
 import { Section } from '../../components/page';
 import { type Column, Table } from '../../components/table';
-import { Badges, Name, type Note, Prose } from '../../components/text';
+import { Badges, Name, Prose } from '../../components/text';
 import { age, bytes, count, UNKNOWN } from '../../format';
-
-interface Disk {
-  free: number;
-  total: number;
-  low: boolean;
-}
-
-interface ClusterNode {
-  name: number;
-  notes: Note[];
-  client_address: string;
-  version: string;
-  leaders: number;
-  replicas: number;
-  disk: Disk | null;
-}
-
-interface Problem extends Note {
-  advice: string;
-  for_s: number;
-  /** Whether the notice above the page presents it. */
-  is_role: boolean;
-}
-
-export interface Cluster {
-  id: string;
-  problems: Problem[];
-  nodes: ClusterNode[];
-  shards: number;
-}
+import type { Cluster, ClusterNode, Disk } from '../../generated/responses';
 
 export function Problems({ cluster }: { cluster: Cluster }): VNode | null {
   const problems = cluster.problems.filter((problem) => !problem.is_role);

@@ -3,34 +3,16 @@
 import type { VNode } from 'preact';
 import { useApi } from '../../api';
 import { HistoryCharts } from '../../components/chart';
-import type { Grace } from '../../components/grace';
 import { Loaded, Page, Section } from '../../components/page';
 import { Figures, Unresponsive } from '../../components/text';
 import { count, rate, UNKNOWN } from '../../format';
+import type { Overview, Totals } from '../../generated/responses';
 import { useSession } from '../../session';
 import { Attention } from './attention';
-import { type BacklogLists, Backlogs } from './backlogs';
-import { BackupFacts, type Backups, GracePeriod, OverdueBackup } from './backups';
-import { type Cluster, Nodes, Problems } from './cluster';
+import { Backlogs } from './backlogs';
+import { BackupFacts, GracePeriod, OverdueBackup } from './backups';
+import { Nodes, Problems } from './cluster';
 import './overview.css';
-
-interface Totals {
-  count: number;
-  flow: { records_in: number; records_out: number } | null;
-}
-
-interface Overview extends BacklogLists {
-  cluster: Cluster | null;
-  topics: Totals;
-  queues: Totals &
-    Record<'available' | 'leased' | 'scheduled' | 'held' | 'dead_letters', number | null>;
-  groups: number;
-  is_complete: boolean;
-  silent: number[];
-  backups: Backups | null;
-  grace: Grace | null;
-  has_data: boolean;
-}
 
 /** Says that all is well only if current and complete figures show it. */
 function Verdict({ overview, isFresh }: { overview: Overview; isFresh: boolean }): VNode | null {

@@ -4,8 +4,9 @@ import { Preview } from '../../components/message';
 import type { Column } from '../../components/table';
 import { Name } from '../../components/text';
 import { count, time, UNKNOWN } from '../../format';
+import type { Message } from '../../generated/responses';
 import { hrefWith } from '../../router';
-import { type Message, reasonText, stateText } from './model';
+import { reasonText, stateText } from './model';
 
 const SENT: Column<Message> = { title: 'Stored', cell: (message) => time(message.sent_ms) };
 

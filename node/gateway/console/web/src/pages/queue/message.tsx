@@ -3,12 +3,13 @@
 import type { VNode } from 'preact';
 import { useApi } from '../../api';
 import { CloseButton, Dialog } from '../../components/action';
-import { ContentView, type Header, Headers, Preview } from '../../components/message';
+import { ContentView, Headers, Preview } from '../../components/message';
 import { Loaded } from '../../components/page';
 import { Facts, Name } from '../../components/text';
 import { count, time } from '../../format';
+import type { Header, Message } from '../../generated/responses';
 import { href, hrefWith, navigate } from '../../router';
-import { type Message, reasonText, stateText } from './model';
+import { reasonText, stateText } from './model';
 
 interface Detail {
   message: Message;

@@ -1,10 +1,8 @@
 // The responses of the routes in `views/queue`.
 
-import type { Grace } from '../../components/grace';
-import type { Content } from '../../components/message';
 import type { Owned } from '../../components/owner';
-import type { Problem } from '../../components/problems';
 import type { Setting } from '../../components/settings';
+import type { Grace, Message, Problem, Rates } from '../../generated/responses';
 
 export interface Stats {
   available: number;
@@ -58,32 +56,13 @@ export interface Queue extends Owned {
   grace: Grace | null;
   /** Null if the queue's leader did not respond, like `redrives`. */
   stats: Stats | null;
-  flow: { records_in: number; records_out: number } | null;
+  flow: Rates | null;
   length_max: number | null;
   bytes_max: number | null;
   settings: Setting[];
   /** Newest first. */
   redrives: Redrive[] | null;
   can: Record<'read' | 'write' | 'alter' | 'delete' | 'browse' | 'redrive', boolean>;
-}
-
-export interface Message {
-  id: string;
-  offset: string;
-  state: 'available' | 'leased' | 'scheduled' | 'moving' | 'kept';
-  is_held: boolean;
-  sent_ms: number;
-  /** The end of the lease or delay. */
-  until_ms: number | null;
-  deliveries: number;
-  failures: number;
-  priority: number;
-  group: string;
-  key: Content | null;
-  body: Content;
-  reason: string | null;
-  origin: string | null;
-  error: string | null;
 }
 
 /** The messages that an action applies to. */

@@ -5,8 +5,9 @@ import { useState } from 'preact/hooks';
 import { post, toApiError } from '../../api';
 import { Section } from '../../components/page';
 import { type Column, Table } from '../../components/table';
-import { Badges, ErrorText, Name, type Note } from '../../components/text';
+import { Badges, ErrorText, Name } from '../../components/text';
 import { count, plural, time } from '../../format';
+import type { Note } from '../../generated/responses';
 import { useSession } from '../../session';
 import type { Queue, Redrive } from './model';
 

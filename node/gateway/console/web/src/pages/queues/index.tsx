@@ -3,32 +3,19 @@
 import type { VNode } from 'preact';
 import { Page } from '../../components/page';
 import { type Column, List } from '../../components/table';
-import { Badges, Name, type Note } from '../../components/text';
+import { Badges, Name } from '../../components/text';
 import { age, bytes, count, rate } from '../../format';
+import type { QueueRow } from '../../generated/responses';
 import { CreateQueue } from './create';
-
-interface Queue {
-  name: string;
-  notes: Note[];
-  available: number | null;
-  leased: number | null;
-  scheduled: number | null;
-  moving: number | null;
-  held: number | null;
-  oldest_s: number | null;
-  consumers: number | null;
-  bytes: number | null;
-  flow: Record<'records_in' | 'records_out', number> | null;
-}
 
 const figure = (
   title: string,
   sort: string,
-  cell: (queue: Queue) => string,
+  cell: (queue: QueueRow) => string,
   hint?: string,
-): Column<Queue> => ({ title, sort, cell, hint, isNumber: true });
+): Column<QueueRow> => ({ title, sort, cell, hint, isNumber: true });
 
-const COLUMNS: Column<Queue>[] = [
+const COLUMNS: Column<QueueRow>[] = [
   {
     title: 'Queue',
     sort: 'name',

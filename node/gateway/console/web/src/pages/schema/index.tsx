@@ -3,11 +3,12 @@
 
 import type { VNode } from 'preact';
 import { useApi } from '../../api';
-import { type Content, ContentView } from '../../components/message';
+import { ContentView } from '../../components/message';
 import { type Owned, Owner } from '../../components/owner';
 import { Loaded, Page, Section } from '../../components/page';
 import { Facts, Name } from '../../components/text';
 import { count } from '../../format';
+import type { Content } from '../../generated/responses';
 import { hrefWith, navigate, useQuery } from '../../router';
 import { DefinitionView, useDefinition } from './definition';
 import { Differences } from './differences';

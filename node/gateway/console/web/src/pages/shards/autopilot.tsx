@@ -3,33 +3,10 @@
 import type { VNode } from 'preact';
 import { Section } from '../../components/page';
 import { type Column, Table } from '../../components/table';
-import { Badges, Facts, type Note, Prose } from '../../components/text';
+import { Badges, Facts, Prose } from '../../components/text';
 import { bytes, count, plural, UNKNOWN } from '../../format';
+import type { Autopilot, CopyProgress, Note, ReplicaMove } from '../../generated/responses';
 import './shards.css';
-
-interface Copy {
-  node: number;
-  sent_bytes: number;
-  remaining_bytes: number | null;
-}
-
-interface Move {
-  shard: number;
-  from: number[];
-  to: number[];
-  reason: string;
-  is_started: boolean;
-  is_blocked: boolean;
-  waits_for: string | null;
-  copies: Copy[];
-}
-
-export interface Autopilot {
-  mode: keyof typeof MODES;
-  pinned: number;
-  moves: Move[];
-  moves_total: number;
-}
 
 const MODES = {
   off: 'only rebuilds lost replicas, and drains nodes that are being removed',
@@ -39,14 +16,14 @@ const MODES = {
 
 const nodes = (ids: number[]): string => ids.map((id) => `node ${id}`).join(', ') || UNKNOWN;
 
-function state(move: Move): Note {
+function state(move: ReplicaMove): Note {
   if (move.is_blocked) return { level: 'warning', text: 'blocked' };
   return move.is_started
     ? { level: 'notice', text: 'running' }
     : { level: 'plain', text: 'waiting' };
 }
 
-function Progress({ copy }: { copy: Copy }): VNode {
+function Progress({ copy }: { copy: CopyProgress }): VNode {
   const { node, sent_bytes: sent, remaining_bytes: remaining } = copy;
   const total = remaining === null ? null : sent + remaining;
   return (
@@ -60,7 +37,7 @@ function Progress({ copy }: { copy: Copy }): VNode {
   );
 }
 
-function Status({ move: { copies, waits_for } }: { move: Move }): VNode {
+function Status({ move: { copies, waits_for } }: { move: ReplicaMove }): VNode {
   return (
     <div class="move-status">
       {copies.map((copy) => (
@@ -72,7 +49,7 @@ function Status({ move: { copies, waits_for } }: { move: Move }): VNode {
   );
 }
 
-const COLUMNS: Column<Move>[] = [
+const COLUMNS: Column<ReplicaMove>[] = [
   {
     title: 'Move',
     cell: (move) => (

@@ -3,26 +3,11 @@
 import type { VNode } from 'preact';
 import { Page } from '../../components/page';
 import { type Column, List } from '../../components/table';
-import { Badges, Name, type Note } from '../../components/text';
+import { Badges, Name } from '../../components/text';
 import { bytes, count } from '../../format';
-import { type Autopilot, AutopilotSection } from './autopilot';
-import { type PartitionMoves, PartitionMovesSection } from './partition-moves';
-
-interface Header {
-  autopilot: Autopilot | null;
-  partition_moves: PartitionMoves;
-}
-
-interface Shard {
-  name: string;
-  notes: Note[];
-  leader: number | null;
-  replicas: Note[];
-  partitions: number;
-  size_bytes: number | null;
-  is_pinned: boolean;
-  term: number;
-}
+import type { Shard, ShardsView } from '../../generated/responses';
+import { AutopilotSection } from './autopilot';
+import { PartitionMovesSection } from './partition-moves';
 
 const COLUMNS: Column<Shard>[] = [
   {
@@ -83,7 +68,7 @@ export function ShardsPage(): VNode {
         label="Shards"
         columns={COLUMNS}
         rowKey={(shard) => shard.name}
-        header={({ autopilot, partition_moves }: Header) =>
+        header={({ autopilot, partition_moves }: ShardsView) =>
           autopilot && (
             <>
               <AutopilotSection autopilot={autopilot} />

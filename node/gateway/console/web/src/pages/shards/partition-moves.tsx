@@ -5,28 +5,14 @@ import { Section } from '../../components/page';
 import { type Column, Table } from '../../components/table';
 import { Name, Prose } from '../../components/text';
 import { bytes, count, UNKNOWN } from '../../format';
+import type { PartitionMove, PartitionMoves } from '../../generated/responses';
 
-interface Move {
-  topic: string;
-  partition: number | null;
-  from: number;
-  to: number;
-  status: string;
-  size_bytes: number | null;
-  copied_bytes: number | null;
-}
-
-export interface PartitionMoves {
-  moves: Move[];
-  total: number;
-}
-
-function subject({ topic, partition }: Move): string {
+function subject({ topic, partition }: PartitionMove): string {
   if (topic === '') return '(hidden)';
   return partition === null ? `queue ${topic}` : `${topic}/${partition}`;
 }
 
-function Status({ move: { status, size_bytes, copied_bytes } }: { move: Move }): VNode {
+function Status({ move: { status, size_bytes, copied_bytes } }: { move: PartitionMove }): VNode {
   if (copied_bytes === null) return <Prose text={status} />;
   return (
     <div class="move-status">
@@ -40,7 +26,7 @@ function Status({ move: { status, size_bytes, copied_bytes } }: { move: Move }):
   );
 }
 
-const COLUMNS: Column<Move>[] = [
+const COLUMNS: Column<PartitionMove>[] = [
   { title: 'Partition', cell: (move) => <Name name={subject(move)} /> },
   { title: 'From', cell: (move) => `shard ${move.from}` },
   { title: 'To', cell: (move) => `shard ${move.to}` },

@@ -5,20 +5,11 @@ import { useApi } from '../../api';
 import { Contents, Loaded, Page } from '../../components/page';
 import { Facts, Name } from '../../components/text';
 import { age, time } from '../../format';
+import type { StreamState } from '../../generated/responses';
 import { href, useQuery } from '../../router';
 import { Timeline } from './timeline';
 
-interface State {
-  status: 'not_found' | 'exists' | 'deleted' | 'tombstoned';
-  revision: string | null;
-  first_revision: string | null;
-  first_ms: number | null;
-  count_max: string | null;
-  age_seconds_max: number | null;
-  truncate_before: string | null;
-}
-
-function limits({ status, count_max, age_seconds_max, truncate_before }: State): string {
+function limits({ status, count_max, age_seconds_max, truncate_before }: StreamState): string {
   const all = [
     count_max && `keeps the newest ${count_max}`,
     age_seconds_max && `keeps events for ${age(age_seconds_max)}`,
@@ -28,7 +19,7 @@ function limits({ status, count_max, age_seconds_max, truncate_before }: State):
 }
 
 /** Explains why events are missing from the timeline. */
-function caution({ status, first_revision }: State): string | undefined {
+function caution({ status, first_revision }: StreamState): string | undefined {
   if (status === 'not_found') return 'No event was ever appended to this stream. Check its name.';
   if (status === 'deleted') return 'This stream is deleted. An append continues its revisions.';
   if (status === 'tombstoned') return 'This stream is deleted permanently, and accepts no events.';
@@ -39,7 +30,7 @@ function caution({ status, first_revision }: State): string | undefined {
 
 function Stream({ store, name }: { store?: string; name: string }): VNode {
   // Not polled: the node reads the oldest event, which counts as traffic of the store's topic.
-  const state = useApi<State>('stream', { store, name }, { intervalMs: 0 });
+  const state = useApi<StreamState>('stream', { store, name }, { intervalMs: 0 });
   const storeLink = (
     <a href={href('/events', { store })}>{store ? <Name name={store} /> : 'default'}</a>
   );

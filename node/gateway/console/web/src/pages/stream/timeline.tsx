@@ -7,8 +7,8 @@ import { Section } from '../../components/page';
 import { ScanProgress, useScan } from '../../components/scan';
 import { Facts, Name } from '../../components/text';
 import { age, time } from '../../format';
+import type { StoredEvent } from '../../generated/responses';
 import { href, hrefWith, useQuery } from '../../router';
-import type { StoredEvent } from '../events/event';
 import { Tags } from '../events/tags';
 import './stream.css';
 

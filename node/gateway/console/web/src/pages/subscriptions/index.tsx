@@ -2,22 +2,13 @@
 
 import type { VNode } from 'preact';
 import { HistoryCharts } from '../../components/chart';
-import { OWNER, type Owned } from '../../components/owner';
+import { OWNER } from '../../components/owner';
 import { Page, Section } from '../../components/page';
 import { type Column, List } from '../../components/table';
-import { Badges, Name, type Note } from '../../components/text';
+import { Badges, Name } from '../../components/text';
 import { age, count, UNKNOWN } from '../../format';
+import type { Subscription } from '../../generated/responses';
 import { href, useQuery } from '../../router';
-
-export interface Subscription extends Owned {
-  name: string;
-  notes: Note[];
-  pattern: string;
-  behind: number | null;
-  oldest_s: number | null;
-  attached: number | null;
-  is_feed: boolean;
-}
 
 /** Returns the URL that shows a subscription with its charts. */
 export const subscriptionHref = (name: string): string =>

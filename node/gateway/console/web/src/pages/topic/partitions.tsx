@@ -5,24 +5,14 @@ import { Section } from '../../components/page';
 import { type Column, List } from '../../components/table';
 import { Badges } from '../../components/text';
 import { bytes, count, UNKNOWN } from '../../format';
+import type { TopicPartition } from '../../generated/responses';
 import { href } from '../../router';
 import { AddPartitions } from './actions';
 import { offsetText, SIZES_INTERVAL_MS, type TopicProps } from './topic';
 
-interface Partition {
-  name: string;
-  shard: number;
-  leader: number | null;
-  replicas: number[];
-  start: string | null;
-  end: string | null;
-  records: number | null;
-  bytes: number | null;
-}
-
 const offset = (value: string | null): string => (value === null ? UNKNOWN : offsetText(value));
 
-const columns = (name: string): Column<Partition>[] => [
+const columns = (name: string): Column<TopicPartition>[] => [
   {
     title: 'Partition',
     sort: 'name',

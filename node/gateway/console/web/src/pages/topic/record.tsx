@@ -7,8 +7,8 @@ import { ContentView, Headers, Preview } from '../../components/message';
 import { Loaded } from '../../components/page';
 import { Facts } from '../../components/text';
 import { time } from '../../format';
+import type { TopicRecord } from '../../generated/responses';
 import { href, hrefWith, navigate } from '../../router';
-import type { TopicRecord } from './topic';
 
 /** Longer keys do not fit on one line. */
 const SHORT_KEY_BYTES = 24;

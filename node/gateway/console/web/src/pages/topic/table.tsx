@@ -4,8 +4,9 @@ import type { ComponentChildren, VNode } from 'preact';
 import { Preview } from '../../components/message';
 import { type Column, Table } from '../../components/table';
 import { bytes, plural, time } from '../../format';
+import type { TopicRecord } from '../../generated/responses';
 import { hrefWith } from '../../router';
-import { type Omitted, offsetText, type TopicRecord } from './topic';
+import { type Omitted, offsetText } from './topic';
 
 const address = (record: TopicRecord): string => `${record.partition}-${record.offset}`;
 

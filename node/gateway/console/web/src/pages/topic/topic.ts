@@ -1,17 +1,9 @@
 // The responses of the topic's routes.
 
-import type { Grace } from '../../components/grace';
-import type { Content, Header } from '../../components/message';
 import type { Owned } from '../../components/owner';
 import type { ScanPart } from '../../components/scan';
 import type { Setting } from '../../components/settings';
-
-export interface Flow {
-  records_in: number;
-  records_out: number;
-  bytes_in: number;
-  bytes_out: number;
-}
+import type { Grace, Rates, TopicRecord } from '../../generated/responses';
 
 export interface Topic extends Owned {
   grace: Grace | null;
@@ -20,7 +12,7 @@ export interface Topic extends Owned {
   unavailable: number;
   records: number | null;
   bytes: number | null;
-  flow: Flow | null;
+  flow: Rates | null;
   silent: number[];
   settings: Setting[];
   can: Record<'read' | 'write' | 'add_partitions' | 'alter' | 'delete', boolean>;
@@ -29,16 +21,6 @@ export interface Topic extends Owned {
 export interface TopicProps {
   name: string;
   topic: Topic;
-}
-
-export interface TopicRecord {
-  partition: number;
-  offset: string;
-  time_ms: number;
-  key: Content | null;
-  /** Null is a tombstone. */
-  value: Content | null;
-  headers?: Header[];
 }
 
 /** The data that a scan could not read: `browse::Omitted`. */

@@ -8,25 +8,17 @@ import { SettingsFields, settingChanges } from '../../components/settings';
 import { type Column, List } from '../../components/table';
 import { Name } from '../../components/text';
 import { bytes, count, rate } from '../../format';
+import type { TopicRow } from '../../generated/responses';
 import { href, navigate } from '../../router';
-import type { Flow } from '../topic/topic';
-
-interface Row {
-  name: string;
-  partitions: number;
-  records: number | null;
-  bytes: number | null;
-  flow: Flow | null;
-}
 
 const figure = (
   title: string,
   sort: string,
-  cell: (row: Row) => string,
+  cell: (row: TopicRow) => string,
   hint?: string,
-): Column<Row> => ({ title, sort, cell, hint, isNumber: true });
+): Column<TopicRow> => ({ title, sort, cell, hint, isNumber: true });
 
-const COLUMNS: Column<Row>[] = [
+const COLUMNS: Column<TopicRow>[] = [
   { title: 'Topic', sort: 'name', cell: (row) => <Name name={row.name} page="/topic" /> },
   figure('Partitions', '-partitions', (row) => count(row.partitions)),
   figure('Records', '-records', (row) => count(row.records), 'Number of stored records'),

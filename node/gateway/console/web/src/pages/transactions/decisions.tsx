@@ -3,7 +3,8 @@
 import type { VNode } from 'preact';
 import { post } from '../../api';
 import { Action } from '../../components/action';
-import { HoldingList, type Transaction } from './transaction';
+import type { Transaction } from '../../generated/responses';
+import { HoldingList } from './transaction';
 
 const HOLDINGS_SHOWN = 10;
 

@@ -6,16 +6,9 @@ import { Loaded, Page, Section } from '../../components/page';
 import { type Column, Table } from '../../components/table';
 import { Facts, Name } from '../../components/text';
 import { age, plural, time } from '../../format';
+import type { Holding, Holdings, Transaction } from '../../generated/responses';
 import { Decisions } from './decisions';
-import {
-  type Holding,
-  type Holdings,
-  isComplete,
-  KINDS,
-  kindOf,
-  stateNote,
-  type Transaction,
-} from './transaction';
+import { isComplete, KINDS, kindOf, stateNote } from './transaction';
 
 const EXPLANATIONS: Record<Transaction['state'], string> = {
   open: 'Its client can still add writes.',

@@ -3,12 +3,13 @@
 import type { VNode } from 'preact';
 import { useApi } from '../../api';
 import { Loaded, Page } from '../../components/page';
-import { type Column, type ListPage, Search, Table } from '../../components/table';
+import { type Column, Search, Table } from '../../components/table';
 import { Badges, Name } from '../../components/text';
 import { age, count } from '../../format';
+import type { ListPage, Transaction } from '../../generated/responses';
 import { href, useQuery } from '../../router';
 import { Details } from './details';
-import { HoldingList, kindOf, stateNote, type Transaction } from './transaction';
+import { HoldingList, kindOf, stateNote } from './transaction';
 
 interface Unfinished {
   list: ListPage<Transaction>;

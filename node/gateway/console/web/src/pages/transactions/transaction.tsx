@@ -1,8 +1,9 @@
 // A transaction's state and holdings, as the list and the details show them.
 
 import type { VNode } from 'preact';
-import { Name, type Note } from '../../components/text';
+import { Name } from '../../components/text';
 import { plural } from '../../format';
+import type { Holdings, Note, Transaction } from '../../generated/responses';
 import './transactions.css';
 
 /** For each kind of holding: its item, the page of its object, and its effect on others. */
@@ -13,33 +14,6 @@ export const KINDS = {
   messages: ['staged message', '/queue', "They count toward the queue's limits."],
   records: ['staged record', '/topic', 'Nothing; they are invisible until the commit.'],
 };
-
-export interface Holding {
-  kind: keyof typeof KINDS;
-  name: string;
-  count: number;
-}
-
-export interface Holdings {
-  rows: Holding[];
-  omitted: number;
-  /** The shards that did not respond. */
-  unavailable: number[];
-}
-
-export interface Transaction {
-  id: string;
-  name: string;
-  is_kafka: boolean;
-  state: 'open' | 'prepared' | 'committing' | 'aborting' | 'committed' | 'aborted';
-  started_ms: number;
-  age: number;
-  is_stalled: boolean;
-  timeout: number | null;
-  shards: number[];
-  holdings: Holdings | null;
-  can: { decide: boolean };
-}
 
 export const kindOf = ({ is_kafka }: Transaction): string =>
   is_kafka ? 'Kafka transaction' : 'Unit of work';
