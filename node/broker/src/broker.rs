@@ -11,6 +11,7 @@ use kontiki_cluster::{
     self as cluster, Cluster, ClusterDescription, Identity, IdentityError, Severity,
 };
 use kontiki_events::lookups::Lookups;
+use kontiki_feeds::Feeds;
 use kontiki_groups::Groups;
 use kontiki_log::Log;
 use kontiki_monitoring::Monitoring;
@@ -29,7 +30,6 @@ use kontiki_storage::id::NodeId;
 use kontiki_storage::payload::Payloads;
 use kontiki_topics::Topics;
 use kontiki_transactions::Transactions;
-use kontiki_transactions::feeds::Feeds;
 use prometheus_client::registry::Registry;
 use tonic::service::interceptor::InterceptedService;
 
@@ -198,7 +198,7 @@ impl Broker {
         report_to_health(&cluster, auth.clone(), Arc::clone(&stores));
         let lookups = Lookups::new(&node, &groups);
         let transactions = Transactions::new(&node, &log, &queues, &groups, &stores);
-        let feeds = Feeds::new(&node, &log, &queues, &transactions);
+        let feeds = Feeds::new(&node, &log, &queues, &groups, &stores, &transactions);
         let services = Arc::new(Services {
             schemas: Schemas::new(&node),
             backups: Backups::new(&node),

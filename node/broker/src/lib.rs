@@ -48,6 +48,7 @@ pub use kontiki_cluster as cluster;
 pub use kontiki_cluster::backup;
 pub use kontiki_events as events;
 pub use kontiki_events::lookups;
+pub use kontiki_feeds as feeds;
 pub use kontiki_groups as groups;
 pub use kontiki_log::{
     ProducerInfo, browse, fetch, mirror, offsets, produce, records, subscriptions,
@@ -71,7 +72,6 @@ pub use kontiki_state::partition::ProducerEpoch;
 pub use kontiki_topics as topics;
 pub use kontiki_topics::metadata;
 pub use kontiki_transactions as transactions;
-pub use kontiki_transactions::feeds;
 
 pub use self::broker::{Broker, BrokerConfig, StartError};
 pub use self::owners::{Owner, OwnerState};

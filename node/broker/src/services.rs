@@ -6,6 +6,7 @@ use futures_util::future::BoxFuture;
 use kontiki_cluster::backup::Backups;
 use kontiki_events::Events;
 use kontiki_events::lookups::Lookups;
+use kontiki_feeds::Feeds;
 use kontiki_groups::Groups;
 use kontiki_log::Log;
 use kontiki_monitoring::Monitoring;
@@ -19,7 +20,6 @@ use kontiki_storage::id::{Offset, PartitionId, SubscriptionId};
 use kontiki_topics::Topics;
 use kontiki_tracking::Tracking;
 use kontiki_transactions::Transactions;
-use kontiki_transactions::feeds::Feeds;
 use tokio::time::Instant;
 
 use crate::dev::DevNode;

@@ -28,6 +28,7 @@ const SERVICES: &[&str] = &[
     "access",
     "cluster",
     "events",
+    "feeds",
     "groups",
     "log",
     "monitoring",

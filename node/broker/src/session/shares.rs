@@ -7,6 +7,9 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use kontiki_access::{Client, Kind, Principal, Right};
+use kontiki_feeds::share::{
+    Acknowledgement, Acquired, Consumer, Fetch, Progress, QueueNames, Settings,
+};
 use kontiki_groups::coordinator::{CoordinatorRequest, GroupKind, TopicPartition};
 use kontiki_groups::offsets::{Lag, Offset, Position};
 use kontiki_queues::Recipient;
@@ -15,9 +18,6 @@ use kontiki_shards::{Code, Error, Kind as ErrorKind, Routing, boxed};
 use kontiki_state::catalog::Catalog;
 use kontiki_state::group::CommittedOffset;
 use kontiki_storage::id::TopicId;
-use kontiki_transactions::feeds::share::{
-    Acknowledgement, Acquired, Consumer, Fetch, Progress, QueueNames, Settings,
-};
 
 use crate::counters::Verb;
 use crate::session::audit::Call;

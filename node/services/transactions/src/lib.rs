@@ -13,7 +13,6 @@
 //! * `kafka`: the requests of Kafka's transactional producers
 //! * [`admin`]: list, describe and decide; `query`: reads on shard leaders
 //! * [`inspection`]: the oldest transactions and their holdings, from the shards that respond
-//! * [`feeds`]: copies records to queues, with units of work
 //! * `recovery`: timeouts, abandoned transactions and expiry; `timeouts`: their log lines
 //! * `propose`: proposals to shards; `tasks`: work that outlives its request; `metrics`
 
@@ -21,7 +20,6 @@
 
 pub mod admin;
 mod events;
-pub mod feeds;
 mod finish;
 pub mod inspection;
 mod kafka;

@@ -2,7 +2,7 @@
 
 use kontiki_access::Kind;
 use kontiki_cluster::Severity;
-use kontiki_transactions::feeds::OwnerDenial;
+use kontiki_feeds::OwnerDenial;
 
 macro_rules! kinds {
     ($($id:ident $name:literal $object:ident $label:literal $title:literal $advice:literal,)*) => {

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use kontiki_access::Authenticator;
+use kontiki_feeds::PERSISTENT_PREFIX;
 use kontiki_raft::Shard;
 use kontiki_shards::Node;
 use kontiki_shards::options::TransactionOptions;
@@ -13,7 +14,6 @@ use kontiki_state::catalog::{
 use kontiki_state::partition::transaction::OPEN_MAX;
 use kontiki_state::{group, partition, queue, transaction};
 use kontiki_storage::id::{PartitionId, ShardId};
-use kontiki_transactions::feeds::PERSISTENT_PREFIX;
 
 use super::{Limit, ListenerUsage, Survey};
 

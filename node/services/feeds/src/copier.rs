@@ -19,14 +19,14 @@ use kontiki_state::Rejection;
 use kontiki_state::partition::ExpiredRange;
 use kontiki_state::partition::transaction::AdvancePosition;
 use kontiki_state::rejection::TransactionRejection;
+use kontiki_transactions::unit::{Unit, UnitWrite};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::feeds::pacing::{self, Pacing};
-use crate::feeds::source::{self, RECORDS_MAX, Selection, Source};
-use crate::feeds::window::Turns;
-use crate::feeds::{Feeds, skip};
-use crate::unit::{Unit, UnitWrite};
+use crate::pacing::{self, Pacing};
+use crate::source::{self, RECORDS_MAX, Selection, Source};
+use crate::window::Turns;
+use crate::{Feeds, skip};
 
 /// The size at which a unit of work takes no further message.
 const UNIT_BYTES: usize = 1 << 20;
@@ -353,10 +353,7 @@ impl Copier {
         if !self.is_paused && self.logged_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
             let Source { row, topic, number, .. } = &self.source;
             let (feed, partition) = (&row.name, *number);
-            tracing::warn!(
-                target: "kontiki_feeds::copier",
-                %feed, ?topic, partition, %error, "feed paused; retrying"
-            );
+            tracing::warn!(%feed, ?topic, partition, %error, "feed paused; retrying");
             self.logged_at = Some(Instant::now());
         }
         self.is_paused = true;

@@ -14,7 +14,7 @@ use kontiki_storage::id::{ShardId, SubscriptionId};
 
 use super::admin::{Objects, feeds, objects, source};
 use super::{names, records};
-use crate::feeds::Feeds;
+use crate::Feeds;
 
 const INTERVAL: Duration = Duration::from_secs(10);
 

@@ -27,7 +27,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::Settings;
 use super::cleanup::Deleted;
 use super::records::{self, Acquired, Copy};
-use crate::feeds::Feeds;
+use crate::Feeds;
 
 /// The longest wait of one receive. It bounds the time for which an absent member takes messages.
 const RECEIVE_WAIT_MAX: Duration = Duration::from_secs(1);

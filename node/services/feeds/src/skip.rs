@@ -12,10 +12,10 @@ use kontiki_shards::{Code, Error, Kind, boxed};
 use kontiki_state::Rejection;
 use kontiki_state::partition::PositionKey;
 use kontiki_state::partition::transaction::AdvancePosition;
+use kontiki_transactions::unit::{Unit, UnitWrite};
 
-use crate::feeds::Feeds;
-use crate::feeds::copier::UNIT_TIMEOUT;
-use crate::unit::{Unit, UnitWrite};
+use crate::Feeds;
+use crate::copier::UNIT_TIMEOUT;
 
 /// Returns the end of the reason for a pause at a record that can be skipped.
 pub(super) fn hint(feed: &str, topic: &str, partition: u32, offset: u64) -> String {

@@ -11,6 +11,8 @@
 //! * [`share`]: Kafka's share groups, which have a feed and a queue for each partition
 //! * `sweep`: removes hidden events from the queues of persistent subscriptions
 
+#![recursion_limit = "256"]
+
 mod admin;
 mod copier;
 mod message;
@@ -27,12 +29,15 @@ mod window;
 
 use std::sync::Arc;
 
+use kontiki_events::Events;
+use kontiki_groups::Groups;
 use kontiki_log::Log;
 use kontiki_queues::Queues;
 use kontiki_shards::{Node, Tasks};
 use kontiki_state::catalog::Subscription;
 pub use kontiki_state::catalog::{FEED_LABEL_BYTES_MAX, FeedFilter, FeedOwner};
 pub use kontiki_state::event_filter::{EventFilter, TextMatch};
+use kontiki_transactions::Transactions;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;
 use tokio::sync::Semaphore;
@@ -42,7 +47,6 @@ pub use self::owners::{OwnerDenial, denied_feeds};
 pub use self::request::{CreateFeed, FeedInfo, FeedPartition, NewFeed, NewOwner};
 use self::status::Statuses;
 use self::window::CopyWindows;
-use crate::Transactions;
 
 /// Maximum number of copiers on a node that hold records in memory at the same time.
 const ACTIVE_MAX: usize = 64;
@@ -65,6 +69,8 @@ pub struct Feeds {
     node: Arc<Node>,
     log: Arc<Log>,
     queues: Arc<Queues>,
+    groups: Arc<Groups>,
+    events: Arc<Events>,
     transactions: Arc<Transactions>,
     active: Semaphore,
     windows: CopyWindows,
@@ -82,12 +88,16 @@ impl Feeds {
         node: &Arc<Node>,
         log: &Arc<Log>,
         queues: &Arc<Queues>,
+        groups: &Arc<Groups>,
+        events: &Arc<Events>,
         transactions: &Arc<Transactions>,
     ) -> Arc<Self> {
         Arc::new(Self {
             node: Arc::clone(node),
             log: Arc::clone(log),
             queues: Arc::clone(queues),
+            groups: Arc::clone(groups),
+            events: Arc::clone(events),
             transactions: Arc::clone(transactions),
             active: Semaphore::new(ACTIVE_MAX),
             windows: CopyWindows::default(),

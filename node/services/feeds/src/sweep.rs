@@ -15,7 +15,7 @@ use kontiki_state::catalog::Catalog;
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::time::{Instant, sleep};
 
-use crate::feeds::{Feeds, LIVE_MS, PERSISTENT_PREFIX, event_of, is_copied_from, is_persistent};
+use crate::{Feeds, LIVE_MS, PERSISTENT_PREFIX, event_of, is_copied_from, is_persistent};
 
 /// The interval between rounds.
 const ROUND_INTERVAL: Duration = Duration::from_secs(5);
@@ -105,7 +105,7 @@ async fn round(
     let mut swept = BTreeMap::new();
     for (id, target) in led_queues(service) {
         if !heads.contains_key(&target.store) {
-            let found = service.transactions.events.visibility(&target.store, &[]).await;
+            let found = service.events.visibility(&target.store, &[]).await;
             heads.insert(target.store.clone(), found.ok().map(|found| found.head));
         }
         let Some(head) = heads[&target.store] else { continue };
@@ -172,7 +172,7 @@ async fn remove_hidden(
             copies.push((message.message_id, state, event.time_ms, event.position));
         }
     }
-    let found = service.transactions.events.visibility(&target.store, &keys).await?;
+    let found = service.events.visibility(&target.store, &keys).await?;
     let (now_ms, mut due_ms, mut ids) = (service.node.time_ms(), i64::MAX, Vec::new());
     let mut newest = 0;
     for ((id, state, time_ms, position), visibility) in copies.into_iter().zip(found.events) {

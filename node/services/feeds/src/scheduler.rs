@@ -14,10 +14,10 @@ use kontiki_storage::id::{ShardId, SubscriptionId, TopicId};
 use tokio::task::AbortHandle;
 use tokio::time::sleep;
 
-use crate::feeds::Feeds;
-use crate::feeds::copier::Copier;
-use crate::feeds::source::Source;
-use crate::feeds::status::{Assignment, COPIERS_MAX};
+use crate::Feeds;
+use crate::copier::Copier;
+use crate::source::Source;
+use crate::status::{Assignment, COPIERS_MAX};
 
 /// The interval between checks for leader changes, while any feed exists.
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(100);

@@ -18,8 +18,8 @@ use kontiki_state::partition::{PositionKey, read};
 use kontiki_storage::id::{PartitionId, ShardId, SubscriptionId, TopicId};
 use tokio::time::Instant;
 
-use crate::feeds::Feeds;
-use crate::feeds::request::{CreateFeed, FeedInfo, FeedPartition, NewFeed, NewOwner};
+use crate::Feeds;
+use crate::request::{CreateFeed, FeedInfo, FeedPartition, NewFeed, NewOwner};
 
 impl Feeds {
     /// Creates a feed from all topics that match a pattern. With an `owner`, it copies only from

@@ -18,7 +18,7 @@ use kontiki_storage::id::TopicId;
 use kontiki_topics::Locator;
 
 use super::{QueueNames, Settings, names, records};
-use crate::feeds::Feeds;
+use crate::Feeds;
 
 /// Maximum number of partitions that a node creates, or that a request handles, at the same time.
 pub(crate) const CREATING_MAX: usize = 16;
@@ -204,7 +204,7 @@ impl Feeds {
         let _permit = self.creating.acquire().await.expect("the semaphore is never closed");
         self.node.ensure_current_catalog(self.node.default_deadline()).await?;
         if let (None, plan) = self.node.catalog.look_up(find)? {
-            self.transactions.groups.ensure_share(group).await?;
+            self.groups.ensure_share(group).await?;
             let feed = self.node.catalog.read(|it| it.subscription_named(&plan.name).cloned());
             match feed {
                 Some(feed) => check_queue_kept(&feed)?,

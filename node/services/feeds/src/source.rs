@@ -21,9 +21,8 @@ use kontiki_state::partition::{PartitionState, Position, PositionKey, read};
 use kontiki_state::{Rejection, shard};
 use tokio::time::Instant;
 
-use crate::feeds::message::Converter;
-use crate::feeds::share;
-use crate::feeds::{Feeds, OwnerDenial, is_persistent};
+use crate::message::Converter;
+use crate::{Feeds, OwnerDenial, is_persistent, share};
 
 /// Maximum number of matching records of one read. A stored batch can have far more.
 pub(super) const RECORDS_MAX: usize = 4_000;
@@ -240,7 +239,7 @@ impl Source {
         if keys.is_empty() {
             return Ok(());
         }
-        let found = service.transactions.events.visibility(&self.topic, &keys).await?;
+        let found = service.events.visibility(&self.topic, &keys).await?;
         let mut states = found.events.into_iter();
         records.retain(|_| states.next().is_none_or(|it| matches!(it, Visibility::Visible(_))));
         Ok(())

@@ -19,7 +19,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use super::admin::{CREATING_MAX, Plan, feeds};
-use crate::feeds::Feeds;
+use crate::Feeds;
 
 /// The time for which a signal lasts: twice the longest wait of a receive.
 const DURATION: Duration = Duration::from_secs(2);

@@ -10,8 +10,8 @@ use kontiki_storage::id::NodeId;
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 
-use crate::feeds::ACTIVE_MAX;
-use crate::feeds::copier::UNIT_TIMEOUT;
+use crate::ACTIVE_MAX;
+use crate::copier::UNIT_TIMEOUT;
 
 /// Maximum number of copiers that wait with their records in memory. The other active ones can read
 /// the new records of idle feeds meanwhile.

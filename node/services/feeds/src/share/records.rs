@@ -6,8 +6,8 @@ use kontiki_records::{BatchBuilder, Compression, Header};
 use kontiki_shards::Error;
 use kontiki_shards::batch::STORED_LIMITS;
 
-use crate::feeds::is_copied_from;
-use crate::feeds::message::{OFFSET, PARTITION, TIMESTAMP, TOMBSTONE};
+use crate::is_copied_from;
+use crate::message::{OFFSET, PARTITION, TIMESTAMP, TOMBSTONE};
 
 /// The prefixes of the headers that feeds, and that dead-lettering and redrives add.
 const SOURCE_PREFIX: &[u8] = b"kontiki.source.";
