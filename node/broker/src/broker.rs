@@ -10,10 +10,10 @@ use kontiki_cluster::backup::Backups;
 use kontiki_cluster::{
     self as cluster, Cluster, ClusterDescription, Identity, IdentityError, Severity,
 };
-use kontiki_events::lookups::Lookups;
 use kontiki_feeds::Feeds;
 use kontiki_groups::Groups;
 use kontiki_log::Log;
+use kontiki_lookups::Lookups;
 use kontiki_monitoring::Monitoring;
 use kontiki_proto::node::peer_server::PeerServer;
 use kontiki_proto::node::raft_server::RaftServer;

@@ -47,12 +47,12 @@ pub use kontiki_access::{Client, Principal};
 pub use kontiki_cluster as cluster;
 pub use kontiki_cluster::backup;
 pub use kontiki_events as events;
-pub use kontiki_events::lookups;
 pub use kontiki_feeds as feeds;
 pub use kontiki_groups as groups;
 pub use kontiki_log::{
     ProducerInfo, browse, fetch, mirror, offsets, produce, records, subscriptions,
 };
+pub use kontiki_lookups as lookups;
 pub use kontiki_monitoring::{activity, connections, diagnosis, limits};
 pub use kontiki_proto::v1;
 pub use kontiki_queues as queues;

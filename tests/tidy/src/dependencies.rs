@@ -31,6 +31,7 @@ const SERVICES: &[&str] = &[
     "feeds",
     "groups",
     "log",
+    "lookups",
     "monitoring",
     "queues",
     "schemas",

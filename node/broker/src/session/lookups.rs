@@ -3,7 +3,7 @@
 use std::pin::pin;
 
 use kontiki_access::{Client, Kind, Right};
-use kontiki_events::lookups::{After, Get, KeyedRecord, List, Page};
+use kontiki_lookups::{After, Get, KeyedRecord, List, Page};
 use kontiki_shards::{Error, boxed};
 
 use crate::counters::Verb;

@@ -5,7 +5,6 @@
 //! * `append`: conditional appends, decided on the store's leader
 //! * `streams`: limits and deletion of streams, which are events; `metadata`: their format
 //! * `read`: pages and subscriptions; [`filter`]: selects events by stream and type
-//! * [`lookups`]: reads by key in compacted topics, such as read models
 //! * `cleanup`: removes hidden events; `read_rules`: finds `$acl` rules that are not enforced
 //! * [`visibility`]: whether the events that were copied to a queue are hidden
 //! * [`skip`]: gives up a lost batch of an event store, a topic or a queue
@@ -19,7 +18,6 @@ mod cleanup;
 mod correlation;
 pub mod event;
 pub mod filter;
-pub mod lookups;
 mod metadata;
 mod metrics;
 mod read;

@@ -15,9 +15,9 @@ use kontiki_storage::key::index::IndexKeys;
 use minicbor::bytes::ByteVec;
 use tokio::time::Instant;
 
-use crate::lookups::records::{self, LogStarts};
-use crate::lookups::wire::{self, Entry, KeyScan, KeySearch, Query, SearchResult};
-use crate::lookups::{Lookups, search};
+use crate::records::{self, LogStarts};
+use crate::wire::{self, Entry, KeyScan, KeySearch, Query, SearchResult};
+use crate::{Lookups, search};
 
 /// Maximum time that a read waits for an index. It then fails with the index's progress.
 const INDEX_WAIT: Duration = Duration::from_secs(2);

@@ -9,7 +9,7 @@ use kontiki_state::codec;
 use minicbor::bytes::{ByteSlice, ByteVec};
 use minicbor::{Decode, Encode};
 
-use crate::lookups::request::Record;
+use crate::request::Record;
 
 /// A key as the index stores it, and the number of its partition. Lists are in this order.
 pub(crate) type Entry = (ByteVec, u32);

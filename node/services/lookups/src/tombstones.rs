@@ -13,7 +13,7 @@ use kontiki_storage::id::TopicId;
 use minicbor::bytes::ByteVec;
 use tokio::time::Instant;
 
-use crate::lookups::search;
+use crate::search;
 
 /// The time limit of a search, during which its indexer adds no records.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(1);

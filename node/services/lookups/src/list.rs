@@ -8,10 +8,10 @@ use kontiki_shards::{Error, boxed};
 use kontiki_state::catalog::PartitionPlacement;
 use kontiki_storage::id::ShardId;
 
-use crate::lookups::Lookups;
-use crate::lookups::key::{HASHED_BYTES, WHOLE_BYTES_MAX};
-use crate::lookups::request::{List, Page};
-use crate::lookups::wire::{Entry, KeyScan, ListKeys};
+use crate::Lookups;
+use crate::key::{HASHED_BYTES, WHOLE_BYTES_MAX};
+use crate::request::{List, Page};
+use crate::wire::{Entry, KeyScan, ListKeys};
 
 const LIMIT_DEFAULT: u32 = 100;
 const LIMIT_MAX: u32 = 1_000;

@@ -10,6 +10,8 @@
 //! * `wire`: requests to a shard's leader; `serve`: handles them; `records`: loads their records
 //! * `indexer`: maintains one partition's index; `indexers`: runs one for each led partition
 
+#![recursion_limit = "256"]
+
 mod after;
 mod get;
 mod indexer;

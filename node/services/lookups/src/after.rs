@@ -6,8 +6,8 @@ use std::time::Duration;
 use kontiki_shards::{Code, Error, Kind, Routing};
 use tokio::time::{Instant, sleep_until};
 
-use crate::lookups::Lookups;
-use crate::lookups::request::After;
+use crate::Lookups;
+use crate::request::After;
 
 const TIMEOUT_MS_DEFAULT: u32 = 5_000;
 const TIMEOUT_MS_MAX: u32 = 60_000;

@@ -10,8 +10,8 @@ use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::sync::Semaphore;
 use tokio::task::AbortHandle;
 
-use crate::lookups::indexer::{Indexer, Permits};
-use crate::lookups::metrics::Metrics;
+use crate::indexer::{Indexer, Permits};
+use crate::metrics::Metrics;
 
 /// Maximum number of indexers that work at the same time. Each holds one page of a log.
 const ACTIVE_MAX: usize = 32;

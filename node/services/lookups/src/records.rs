@@ -15,7 +15,7 @@ use kontiki_storage::key::Space;
 use kontiki_storage::key::index::IndexKeys;
 use minicbor::bytes::ByteVec;
 
-use crate::lookups::wire;
+use crate::wire;
 
 /// Decompressed bytes to search before yielding to other tasks.
 const YIELD_BYTES: usize = 1 << 20;

@@ -22,9 +22,9 @@ use kontiki_storage::key::index::IndexKeys;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
-use crate::lookups::key::index_key;
-use crate::lookups::metrics::Metrics;
-use crate::lookups::tombstones;
+use crate::key::index_key;
+use crate::metrics::Metrics;
+use crate::tombstones;
 
 /// The size of the parts in which the log is read.
 const PAGE: FetchLimit = FetchLimit { bytes_max: 1 << 20, rows_max: 1_024 };
@@ -150,10 +150,7 @@ impl Indexer {
                         let partition = self.partition;
                         // A damaged batch is logged once, when it is found.
                         if !error.is_damaged_batch() {
-                            tracing::warn!(
-                                target: "kontiki_lookups::indexer",
-                                %partition, %error, "indexing keys failed; retrying"
-                            );
+                            tracing::warn!(%partition, %error, "indexing keys failed; retrying");
                         }
                         self.metrics.failures.inc();
                     }

@@ -4,7 +4,7 @@ use kontiki_shards::{Code, Error, Kind};
 use kontiki_state::catalog::{Catalog, PartitionPlacement};
 use tokio::time::Instant;
 
-use crate::lookups::Lookups;
+use crate::Lookups;
 
 impl Lookups {
     /// Returns a topic's partitions, by number.

@@ -10,10 +10,10 @@ use kontiki_state::catalog::PartitionPlacement;
 use kontiki_storage::id::ShardId;
 use minicbor::bytes::ByteVec;
 
-use crate::lookups::key::index_key;
-use crate::lookups::request::{Get, KeyedRecord};
-use crate::lookups::wire::{self, Entry, GetRecords};
-use crate::lookups::{Lookups, search};
+use crate::key::index_key;
+use crate::request::{Get, KeyedRecord};
+use crate::wire::{self, Entry, GetRecords};
+use crate::{Lookups, search};
 
 /// Maximum number of keys in a request.
 const KEYS_MAX: usize = 1_000;

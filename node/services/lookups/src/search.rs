@@ -18,8 +18,8 @@ use kontiki_storage::key::index::IndexKeys;
 use minicbor::bytes::ByteVec;
 use tokio::time::Instant;
 
-use crate::lookups::records::LogStarts;
-use crate::lookups::wire::{KeySearch, Match, SearchKeys, SearchResult};
+use crate::records::LogStarts;
+use crate::wire::{KeySearch, Match, SearchKeys, SearchResult};
 
 /// Maximum number of index rows that one search reads, unless a topic has more partitions.
 const READS_MAX: usize = 8_192;
