@@ -1382,7 +1382,7 @@ pub mod activity_part {
     /// Messages that have recently failed to reach their readers, as seen by the node.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Discard {
-        /// The name of a `kontiki_shards::discards::Reason`.
+        /// The name of a `kontiki_base::discards::Reason`.
         #[prost(string, tag = "1")]
         pub reason: ::prost::alloc::string::String,
         /// The name of the object, whose type depends on the reason.

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use kontiki_access::{Authenticator, Client};
+use kontiki_base::memory::Memory;
+use kontiki_base::{Error, InvalidOption, Options, Tasks};
 use kontiki_cluster::backup::Backups;
 use kontiki_cluster::{
     self as cluster, Cluster, ClusterDescription, Identity, IdentityError, Severity,
@@ -22,8 +24,7 @@ use kontiki_raft::{
     Clock, Committer, Dialer, FatalHook, RaftService, RecipientCheck, Relay, RelayLookup,
 };
 use kontiki_schemas::Schemas;
-use kontiki_shards::memory::Memory;
-use kontiki_shards::{Error, InvalidOption, Node, Options, Tasks};
+use kontiki_shards::Node;
 use kontiki_state::catalog::{Catalog, NodeSpec, NodeState, Placement};
 use kontiki_storage::engine::Engine;
 use kontiki_storage::id::NodeId;

@@ -1,10 +1,10 @@
 //! Applies the rules for reserved headers to the messages that a client sends to queues and
 //! exchanges. The log service applies them to records.
 
+use kontiki_base::Error;
+pub use kontiki_base::headers::{properties, reserved};
 use kontiki_queues::{ID_BYTES_MAX, NewMessage};
 use kontiki_records::Header;
-use kontiki_shards::Error;
-pub use kontiki_shards::headers::{properties, reserved};
 
 use crate::session::Protocol;
 

@@ -44,6 +44,10 @@ mod tests;
 
 pub use kontiki_access as access;
 pub use kontiki_access::{Client, Principal};
+pub use kontiki_base::{
+    Backoff, Code, Error, InvalidOption, Kind, Options, WriteSlot, WriteWindow, error, memory,
+    options, trace,
+};
 pub use kontiki_cluster as cluster;
 pub use kontiki_cluster::backup;
 pub use kontiki_events as events;
@@ -59,9 +63,8 @@ pub use kontiki_queues as queues;
 pub use kontiki_queues::{exchanges, inspection, requests};
 pub use kontiki_schemas as schemas;
 pub use kontiki_shards::{
-    Backoff, BatchGaps, Code, DeclarationTurn, Error, InvalidOption, Kind, Options, Routing,
-    ServingState, ShutdownGuard, TaskGroup, WriteSlot, WriteWindow, batching, boxed, error, memory,
-    options, trace, validation,
+    BatchGaps, DeclarationTurn, Routing, ServingState, ShutdownGuard, TaskGroup, batching, boxed,
+    validation,
 };
 pub use kontiki_state::accounting;
 pub use kontiki_state::catalog::{

@@ -1,6 +1,7 @@
 //! The gRPC service for requests from other nodes. Dispatches each to the responsible service.
 
 use futures_util::stream::BoxStream;
+use kontiki_base::Error;
 use kontiki_cluster::backup::part_to_wire;
 use kontiki_proto::node::peer_server::Peer;
 use kontiki_proto::node::{
@@ -14,7 +15,6 @@ use kontiki_proto::node::{
     ReleaseShardsRequest, ReleaseShardsResponse, StatusRequest, StatusResponse,
     SubscriptionsRequest, SubscriptionsResponse,
 };
-use kontiki_shards::Error;
 use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};

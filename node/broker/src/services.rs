@@ -3,6 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use futures_util::future::BoxFuture;
+use kontiki_base::Error;
 use kontiki_cluster::backup::Backups;
 use kontiki_events::Events;
 use kontiki_feeds::Feeds;
@@ -15,7 +16,7 @@ use kontiki_raft::Shard;
 use kontiki_schemas::Schemas;
 use kontiki_shards::leader_read::{ReadContext, ReadOutput};
 use kontiki_shards::wire::{Request, Response};
-use kontiki_shards::{Error, Node, ReadHandler};
+use kontiki_shards::{Node, ReadHandler};
 use kontiki_storage::id::{Offset, PartitionId, SubscriptionId};
 use kontiki_topics::Topics;
 use kontiki_tracking::Tracking;

@@ -83,9 +83,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_access::Client;
+use kontiki_base::Error;
+use kontiki_base::memory::Memory;
 use kontiki_cluster::Cluster;
-use kontiki_shards::memory::Memory;
-use kontiki_shards::{Error, ShutdownGuard};
+use kontiki_shards::ShutdownGuard;
 use kontiki_state::catalog::{KURRENT_LISTENER, NodeSpec};
 use kontiki_storage::id::NodeId;
 

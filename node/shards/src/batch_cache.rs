@@ -8,12 +8,11 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
+use kontiki_base::batch::STORED_LIMITS;
 use kontiki_records::{Batch, Compression, RecordRefs};
 use kontiki_state::partition::read;
 use kontiki_storage::id::Offset;
 use kontiki_storage::payload::PayloadLocation;
-
-use crate::batch::STORED_LIMITS;
 
 const BYTES_MAX: usize = 32 << 20;
 /// The estimated memory of an entry without its records.

@@ -13,6 +13,8 @@ use std::future::{pending, poll_fn};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use kontiki_base::batch::BATCH_BYTES;
+use kontiki_base::{Claim, Error, Options};
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -20,8 +22,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use self::buffer::CallBuffer;
 pub use self::buffer::{BatchItem, Size};
 pub use self::task::Response;
-use crate::batch::BATCH_BYTES;
-use crate::{Admission, Claim, Error, Node, Options, PartitionLocation, Router};
+use crate::{Admission, Node, PartitionLocation, Router};
 
 /// Extra wait after a call's deadline, so that its command can still report a more specific error
 /// than a timeout.

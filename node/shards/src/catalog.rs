@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 
+use kontiki_base::error;
 use kontiki_state::catalog::{Catalog, CatalogVersion, FeatureLevel, ReplicaOrders};
 use kontiki_state::mutant::{self, Mutant};
 use kontiki_state::settings::Settings;
@@ -13,8 +14,6 @@ use kontiki_storage::key::Space;
 use kontiki_storage::{Error, View};
 use tokio::sync::{Notify, SetOnce, watch};
 use tokio::time::Instant;
-
-use crate::error;
 
 /// How often the node checks whether its copy of the catalog may be stale, so that it can notify
 /// open client streams.

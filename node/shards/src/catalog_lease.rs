@@ -7,13 +7,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use kontiki_base::Error;
 use kontiki_proto::node::{BarrierRequest, CatalogLease};
 use kontiki_raft::Shard;
 use kontiki_storage::id::{LogIndex, NodeId, ShardId};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use crate::error::Error;
 use crate::node::Node;
 
 /// Duration of the lease that lets a node trust its copy of the catalog, counted from its request.

@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use kontiki_base::Error;
 use kontiki_proto::node::BarrierRequest;
 use kontiki_raft::Shard;
 use kontiki_state::catalog::{Catalog, Topic};
@@ -14,7 +15,6 @@ use tokio::time::Instant;
 
 use crate::boxed;
 use crate::catalog_lease::LEASE;
-use crate::error::Error;
 use crate::node::Node;
 
 /// Timeout for asking the catalog's leader for its commit index. The request is then retried,

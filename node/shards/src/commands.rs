@@ -1,6 +1,7 @@
 //! Sends commands to the leader of a shard, on whichever node, and decodes the replies.
 
 use bytes::Bytes;
+use kontiki_base::{Error, Kind};
 use kontiki_state::Rejection;
 use kontiki_state::catalog::{self, FeatureLevel};
 use kontiki_state::restore::{BackupId, QueueEnds, RestoreCommand, RestoreStatus};
@@ -10,7 +11,6 @@ use kontiki_storage::id::ShardId;
 use tokio::time::Instant;
 
 use crate::boxed;
-use crate::error::{Error, Kind};
 use crate::moves::Followed;
 use crate::node::Node;
 use crate::route::{ProposalFuture, Router};

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kontiki_base::Error;
+use kontiki_base::batch::STORED_LIMITS;
 use kontiki_raft::Shard;
 use kontiki_records::{Decompressor, RecordRef};
 use kontiki_state::catalog::FeatureLevel;
@@ -17,8 +19,6 @@ use kontiki_storage::id::{Offset, PartitionId};
 use kontiki_storage::key::Space;
 use tokio::time::{Instant, sleep};
 
-use crate::batch::STORED_LIMITS;
-use crate::error::Error;
 use crate::leader_read::{ReadContext, StorageResult};
 use crate::leadership::while_leader;
 use crate::node::Node;

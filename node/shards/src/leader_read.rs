@@ -11,6 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kontiki_base::batch::STORED_LIMITS;
+use kontiki_base::{Code, Error, Kind};
 use kontiki_raft::Shard;
 use kontiki_records::TimestampType;
 use kontiki_state::partition::read::Batch;
@@ -23,10 +25,8 @@ use tokio::time::Instant;
 
 pub use self::ahead::ReadAhead;
 pub use self::damage::lost_messages;
-use crate::batch::STORED_LIMITS;
 pub use crate::batch_cache::OpenBatch;
 use crate::boxed;
-use crate::error::{Code, Error, Kind};
 use crate::hub::PartitionWatch;
 use crate::node::Node;
 pub use crate::read::ReadOutput;

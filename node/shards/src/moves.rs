@@ -9,6 +9,7 @@ mod changes;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kontiki_base::Error;
 use kontiki_state::catalog::Catalog;
 use kontiki_state::{Rejection, shard};
 use kontiki_storage::id::{PartitionId, ShardId};
@@ -20,7 +21,7 @@ pub(crate) use self::changes::{ChangeTracker, ChangeTrackers};
 pub use self::changes::{ChangedKeys, Tracking};
 use crate::boxed;
 use crate::wire::{PeerRequest, Request, Response};
-use crate::{CatalogCopy, Error, Node, PartitionLocation, ProposeOptions, Router, Routing};
+use crate::{CatalogCopy, Node, PartitionLocation, ProposeOptions, Router, Routing};
 
 /// The pause before a refused request is repeated. A shard opens its copy shortly after the
 /// catalog's decision, and sends no notice.

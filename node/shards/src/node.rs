@@ -3,6 +3,10 @@
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use kontiki_base::discards::Discards;
+use kontiki_base::memory::Memory;
+use kontiki_base::validator::Validator;
+use kontiki_base::{Budget, Error, InvalidOption, Options, Share, Supervisor, Tasks};
 use kontiki_proto::node::raft_server::RaftServer;
 use kontiki_raft::{Clock, Committer, Dialer, FatalHook, RaftNode, RaftService, Shard};
 use kontiki_storage::Accounting;
@@ -16,24 +20,17 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use crate::budget::{Budget, Share};
 use crate::catalog::CatalogCopy;
 use crate::catalog_lease::LeaseTable;
 use crate::declarations::Declarations;
-use crate::discards::Discards;
-use crate::error::Error;
 use crate::hub::ChangeHub;
 use crate::machine::{Machines, QueueEvents};
-use crate::memory::Memory;
 use crate::moves::{AppendOrder, ChangeTrackers};
-use crate::options::{InvalidOption, Options};
 use crate::read::ReadHandler;
 use crate::read_limits::ReadLimits;
 use crate::refusal_log::RefusalLog;
 use crate::route::{self, Router};
 use crate::serving::ServingState;
-use crate::tasks::{Supervisor, Tasks};
-use crate::validator::Validator;
 
 /// The longest time that shutdown waits for connections and streams to clean up.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(2);

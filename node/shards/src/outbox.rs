@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::task::AtomicWaker;
+use kontiki_base::{Code, Error, Kind};
 use kontiki_proto::node::{ConsumeResponse, Credit, ReadResponse};
 use kontiki_raft::SendWindow;
 use prometheus_client::metrics::counter::Counter;
@@ -28,7 +29,6 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use self::turns::{Charge, Class, Ticket, Turns};
-use crate::error::{Code, Error, Kind};
 
 /// The id of a request for a receipt, and of the receipts.
 pub(crate) const RECEIPT_ID: u64 = 0;

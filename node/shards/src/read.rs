@@ -7,13 +7,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, ready};
+use kontiki_base::Error;
 use kontiki_raft::Shard;
 use kontiki_storage::id::ShardId;
 use tokio::time::Instant;
 
 use crate::boxed;
 use crate::catalog::PartitionLocation;
-use crate::error::Error;
 use crate::node::Node;
 use crate::route::{ProposeOptions, Retries, Routing};
 use crate::standing::Inbox;

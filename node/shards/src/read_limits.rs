@@ -6,14 +6,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use kontiki_base::memory::{self, Memory, Purpose};
+use kontiki_base::options::FetchOptions;
+use kontiki_base::{Budget, Error, Share};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 
 use crate::batch_cache::BatchCache;
-use crate::budget::{Budget, Share};
-use crate::error::Error;
-use crate::memory::{self, Memory, Purpose};
-use crate::options::FetchOptions;
 
 /// The node's limits on read memory and on waiting reads.
 pub struct ReadLimits {

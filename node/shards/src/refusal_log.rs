@@ -4,9 +4,8 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use kontiki_base::validator::Mismatch;
 use tokio::time::Instant;
-
-use crate::validator::Mismatch;
 
 /// Minimum time between two warnings for one destination.
 const INTERVAL: Duration = Duration::from_secs(10);

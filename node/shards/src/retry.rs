@@ -1,12 +1,11 @@
 //! Retries commands after transient errors and, if they are idempotent, after a lost response.
 
+use kontiki_base::{Backoff, Code, Error, Kind};
 use kontiki_state::{catalog, partition};
 use kontiki_storage::id::ShardId;
 use tokio::time::Instant;
 
-use crate::backoff::Backoff;
 use crate::boxed;
-use crate::error::{Code, Error, Kind};
 use crate::node::Node;
 
 /// The outcome of a request that may have been retried.

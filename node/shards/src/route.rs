@@ -26,6 +26,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, RwLock};
 
 use bytes::Bytes;
+use kontiki_base::options::RouteOptions;
+use kontiki_base::{Budget, Code, Error, Kind, Supervisor};
 use kontiki_proto::node::peer_client::PeerClient;
 use kontiki_raft::{Dialer, PeerChannel, RaftNode};
 use kontiki_state::queue::ConsumerWakeup;
@@ -43,14 +45,9 @@ pub(crate) use self::consume::RemoteReceive;
 use self::link::Peers;
 use self::pipeline::Pipeline;
 pub use self::proposal::ProposalFuture;
-pub use self::quorum::QuorumShortfall;
 use self::quorum::Quorums;
-use crate::budget::Budget;
 use crate::catalog::CatalogCopy;
-use crate::error::{Code, Error, Kind};
 use crate::machine::QueueEvents;
-use crate::options::RouteOptions;
-use crate::tasks::Supervisor;
 
 /// The handling of a request whose leader is another node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

@@ -5,11 +5,11 @@ mod reads;
 
 use std::time::Duration;
 
+use kontiki_base::Error;
 use kontiki_proto::node::{BarrierRequest, BarrierResponse, Failure};
 use kontiki_storage::id::{NodeId, ShardId};
 
 use crate::boxed;
-use crate::error::Error;
 use crate::node::Node;
 
 impl Node {

@@ -5,12 +5,11 @@
 
 use std::time::Duration;
 
+use kontiki_base::{Backoff, Code, Error, Kind};
 use kontiki_storage::id::ShardId;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use crate::backoff::Backoff;
-use crate::error::{Code, Error, Kind};
 use crate::node::Node;
 
 /// The longest time in [`ServingState::CatchingUp`]. Some shards may work without the catalog.

@@ -9,11 +9,11 @@ use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
+use kontiki_base::Error;
 pub use kontiki_proto::node::Credit;
 use kontiki_proto::node::ReadResponse;
 use tokio::sync::{mpsc, watch};
 
-use crate::error::Error;
 use crate::outbox::Flow;
 use crate::route::RemoteReceive;
 

@@ -10,12 +10,12 @@
 
 use std::collections::BTreeMap;
 
+use kontiki_base::validator::{BatchValidator, HeaderRef, Mismatch};
+use kontiki_base::{Code, Error, Kind};
 use kontiki_records::Header;
 use kontiki_storage::id::TopicId;
 
-use crate::error::{Code, Error, Kind};
 use crate::node::Node;
-use crate::validator::{BatchValidator, HeaderRef, Mismatch};
 
 /// The start of a violation's text, which the message's index follows.
 const INDEX_PREFIX: &str = "schema violation in message ";

@@ -13,6 +13,7 @@ mod select;
 mod size;
 
 use bytes::Bytes;
+use kontiki_base::{Code, Error, Kind};
 use kontiki_state::codec::{self, Undecodable};
 use kontiki_state::partition::Jumps;
 use kontiki_storage::id::NodeId;
@@ -30,7 +31,6 @@ pub use self::select::{
     Attach, AttachAction, AttachResponse, Positions, Select, SelectPart, SelectedPart,
     SelectedRecords,
 };
-use crate::error::{Code, Error, Kind};
 
 /// The version byte in front of requests, responses and the messages embedded in them.
 pub const VERSION: u8 = 1;

@@ -106,8 +106,8 @@ pub const BANNED: &[BannedCode] = &[
     },
 ];
 
-/// Directories whose tasks start through `node/shards/src/tasks.rs`.
-const SUPERVISED: &[&str] = &["node/broker", "node/services", "node/shards"];
+/// Directories whose tasks start through `node/base/src/tasks.rs`.
+const SUPERVISED: &[&str] = &["node/base", "node/broker", "node/services", "node/shards"];
 
 /// Ways to start a task whose panic can go unnoticed.
 const BARE_SPAWNS: &[&str] = &[
@@ -127,7 +127,7 @@ pub fn banned(sources: &[Source]) -> Vec<Finding> {
         let rules: Vec<&BannedCode> =
             BANNED.iter().filter(|rule| !is_allowed(&source.path, rule.allowed)).collect();
         let is_supervised = is_allowed(&source.path, SUPERVISED)
-            && !is_allowed(&source.path, &["node/shards/src/tasks.rs", "testing.rs"]);
+            && !is_allowed(&source.path, &["node/base/src/tasks.rs", "testing.rs"]);
         for (number, line) in source.non_test_lines() {
             if is_supervised && BARE_SPAWNS.iter().any(|it| contains_fragment(line, it)) {
                 let message =
@@ -306,7 +306,7 @@ mod tests {
         let lines = |path| Vec::from_iter(banned(&source(path, code)).iter().map(|it| it.line));
         assert_eq!(lines("node/services/queues/src/tasks.rs"), [1, 2]);
         assert_eq!(lines("node/broker/src/a.rs"), [1, 2]);
-        assert!(lines("node/shards/src/tasks.rs").is_empty());
+        assert!(lines("node/base/src/tasks.rs").is_empty());
         assert!(lines("node/gateway/kafka/src/a.rs").is_empty());
     }
 

@@ -13,6 +13,7 @@ const LAYERS: &[&[&str]] = &[
     CLIENTS,
     &["storage"],
     &["raft", "state", "storage-rocks"],
+    &["base"],
     &["shards"],
     SERVICES,
     &["broker"],
@@ -60,13 +61,13 @@ const BANNED: &[(&[&str], &[&str], &str)] = &[
     ),
     (&["raft"], &["state"], "commands are opaque to Raft"),
     (GATEWAYS, SERVICES, "a gateway calls only the session"),
-    (GATEWAYS, &["shards", "raft"], "a gateway calls only the session"),
+    (GATEWAYS, &["shards", "base", "raft"], "a gateway calls only the session"),
     // All gateways, so that none brings in Kafka's or AMQP's indirectly.
     (&["grpc"], GATEWAYS, "a change to another gateway must not recompile it"),
     (GATEWAYS, CLIENTS, "a node is not a client"),
     (SERVICES, CLIENTS, "a node is not a client"),
     (
-        &["storage", "state", "raft", "shards", "broker", "gateway"],
+        &["storage", "state", "raft", "base", "shards", "broker", "gateway"],
         CLIENTS,
         "a node is not a client",
     ),

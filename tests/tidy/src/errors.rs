@@ -14,7 +14,7 @@ const EXCHANGES: &str = "node/state/src/rejection/exchanges.rs";
 /// The file that defines the error codes for users, roles and access rules.
 const ACCESS: &str = "node/state/src/rejection/access.rs";
 /// The file with a node's own error codes, written as `pub const NAME: Self = Self(1000);`.
-const BROKER: &str = "node/shards/src/error/code.rs";
+const BROKER: &str = "node/base/src/error/code.rs";
 
 /// The documentation page that lists the codes.
 const PAGE: &str = "docs/reference/errors.md";

@@ -6,8 +6,9 @@ use kontiki_access::{
     Decision, NewUser, Origin, Question, QuotaChange, Role, Rule, RuleRow, User, UserAccess,
     UserChange, format_rule,
 };
-use kontiki_shards::options::bounds;
-use kontiki_shards::{Error, boxed};
+use kontiki_base::Error;
+use kontiki_base::options::bounds;
+use kontiki_shards::boxed;
 
 use crate::counters::Verb;
 use crate::session::Session;

@@ -4,9 +4,10 @@
 use std::sync::Arc;
 
 use kontiki_access::{Kind, Right, Scope};
+use kontiki_base::Error;
 use kontiki_cluster::ClusterDescription;
 use kontiki_cluster::backup::BackupStatus;
-use kontiki_shards::{Error, boxed};
+use kontiki_shards::boxed;
 
 use crate::activity::{Activity, VisibleActivity};
 use crate::counters::Verb;

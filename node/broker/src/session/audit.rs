@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use kontiki_access::{AuditEvent, Kind, Right};
-use kontiki_shards::{Error, Kind as ErrorKind};
+use kontiki_base::{Error, Kind as ErrorKind};
 
 use super::Session;
 use super::caller::{Caller, ItemResults, first_failure};

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use kontiki_access::{Kind, Right};
+use kontiki_base::Error;
 use kontiki_cluster::Problem;
 use kontiki_cluster::backup::{
     BackupContents, BackupId, BackupInfo, BackupPartStream, KnownRange, Progress, RestoreStatus,
     Row, Standby, Switch, SwitchStatus, SwitchStep,
 };
-use kontiki_shards::{Error, boxed};
+use kontiki_shards::boxed;
 use kontiki_state::catalog::Catalog;
 use kontiki_state::catalog::backup::{has_secrets, is_access_row};
 use kontiki_storage::id::{NodeId, ShardId};

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use kontiki_access::{Authenticator, Client, Kind, Right};
-use kontiki_shards::{CatalogCopy, Error, Kind as ErrorKind, NameFilter};
+use kontiki_base::{Error, Kind as ErrorKind, NameFilter};
+use kontiki_shards::CatalogCopy;
 
 use super::Protocol;
 use super::audit::Call;

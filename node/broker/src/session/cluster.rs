@@ -5,12 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_access::{Kind, Right};
+use kontiki_base::{Error, Options};
 use kontiki_cluster::{
     AddShards, AddedShards, ClusterDescription, DiskSpace, Problem, ReplicaState,
     permissions_without_user,
 };
 use kontiki_proto::v1::{RebalanceRequest, RebalanceResponse};
-use kontiki_shards::{Error, Options, boxed};
+use kontiki_shards::boxed;
 use kontiki_state::catalog::{AutopilotMode, ReplicaOrder, ReplicaOrders};
 use kontiki_storage::id::{NodeId, ShardId};
 use kontiki_topics::LocalTopicSize;

@@ -1,7 +1,8 @@
 //! The client connections of all nodes.
 
+use kontiki_base::Error;
 use kontiki_proto::node::CloseConnectionRequest;
-use kontiki_shards::{Error, boxed};
+use kontiki_shards::boxed;
 use kontiki_storage::id::NodeId;
 
 use crate::connections::{ConnectionList, ConnectionQuery};

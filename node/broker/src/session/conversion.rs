@@ -1,11 +1,11 @@
 //! Converts, decodes and encodes values for clients that have no schema library.
 
 use kontiki_access::{ADMINISTRATOR, Kind, Right};
+use kontiki_base::{Error, NameFilter};
 use kontiki_schemas::Selector;
 use kontiki_schemas::reading::{Target, ValueReader};
 use kontiki_schemas::writing::{DestinationSchema, Part};
-use kontiki_shards::filters::ScanFilter;
-use kontiki_shards::{Error, NameFilter, boxed};
+use kontiki_shards::{ScanFilter, boxed};
 use kontiki_state::filter::FilterText;
 use kontiki_state::queue::RedriveUser;
 

@@ -1,7 +1,7 @@
 //! Access to the definitions of all objects, for `kontiki export` and `kontiki apply`.
 
 use kontiki_access::Acl;
-use kontiki_shards::Error;
+use kontiki_base::Error;
 use kontiki_state::catalog::Catalog;
 
 use crate::counters::Verb;

@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use kontiki_access::Kind;
+use kontiki_base::{Code, Error, Kind as ErrorKind};
 use kontiki_cluster::ClusterDescription;
 use kontiki_groups::coordinator::Committer;
 use kontiki_queues::Receive;
-use kontiki_shards::{Code, Error, Kind as ErrorKind, boxed};
+use kontiki_shards::boxed;
 use kontiki_storage::id::NodeId;
 use tokio::time::{Instant, sleep};
 

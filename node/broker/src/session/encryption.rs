@@ -2,7 +2,7 @@
 //!
 //! SQS and SNS store such a request in a label, which every protocol can set.
 
-use kontiki_shards::{Code, Error, Kind};
+use kontiki_base::{Code, Error, Kind};
 use kontiki_state::catalog::Labels;
 
 use super::Session;

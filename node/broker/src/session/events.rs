@@ -4,12 +4,13 @@
 use std::pin::pin;
 
 use kontiki_access::{Client, Kind, Right};
+use kontiki_base::{Code, Error};
 use kontiki_events::event::{Event, METADATA_PREFIX, NewEvent};
 use kontiki_events::request::{
     Append, AppendOutcome, Expected, LimitChanges, Page, Poll, Polled, Read, StreamRow, Writer,
 };
 use kontiki_events::{Turn, conflict_error, limits_in, store_name};
-use kontiki_shards::{Code, Error, boxed};
+use kontiki_shards::boxed;
 use kontiki_storage::id::NodeId;
 
 use crate::counters::Verb;

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use kontiki_access::{Kind, Right};
+use kontiki_base::Error;
 use kontiki_queues::exchanges::{
     self, AlterExchange, BindingInfo, BindingQuery, BindingSpec, BindingTarget, CreateExchange,
     Description, Exchange, Labels, Publication, Publish, PublishOutcome, Subscriber, sns,
 };
-use kontiki_shards::{Error, Node, boxed};
+use kontiki_shards::{Node, boxed};
 use kontiki_state::catalog::host;
 
 use crate::counters::Verb;

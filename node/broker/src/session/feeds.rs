@@ -6,12 +6,13 @@
 //! group's consumers, and each of those needs `read` on the topic itself.
 
 use kontiki_access::{Kind, Right, feed_topics, protected_only_by_feed};
+use kontiki_base::Error;
 use kontiki_events::visibility::{EventKey, Visibilities};
 use kontiki_feeds::{
     CreateFeed, FeedFilter, FeedInfo, FeedOwner, FeedPartition, NewFeed, NewOwner, denied_feeds,
 };
 use kontiki_log::subscriptions::NewSubscription;
-use kontiki_shards::{Error, boxed, validation};
+use kontiki_shards::{boxed, validation};
 
 use crate::counters::Verb;
 use crate::session::Session;

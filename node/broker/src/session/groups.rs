@@ -3,6 +3,7 @@
 use std::pin::pin;
 
 use kontiki_access::{Client, Kind, Right};
+use kontiki_base::Error;
 use kontiki_groups::admin::GroupPage;
 use kontiki_groups::coordinator::{
     Committer, CoordinatorRequest, CoordinatorResponse, GroupDescription, GroupState, Heartbeat,
@@ -10,7 +11,7 @@ use kontiki_groups::coordinator::{
 };
 use kontiki_groups::membership::{Join, Membership};
 use kontiki_groups::offsets::{CommitOrder, Lag, Offset, Position};
-use kontiki_shards::{Error, Routing, boxed};
+use kontiki_shards::{Routing, boxed};
 use kontiki_storage::id::NodeId;
 
 use crate::activity::GroupUse;

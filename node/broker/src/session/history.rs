@@ -4,8 +4,9 @@
 use std::collections::HashSet;
 
 use kontiki_access::{Kind as Resource, Right, Scope};
+use kontiki_base::{Error, NameFilter};
 use kontiki_monitoring::history::{Columns, Kind, Store};
-use kontiki_shards::{Error, NameFilter, boxed};
+use kontiki_shards::boxed;
 use kontiki_state::catalog::host;
 
 use crate::activity::history::{History, Peaks};

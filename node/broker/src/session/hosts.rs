@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use kontiki_access::{Kind, Pattern, Permission, Right, Scope};
+use kontiki_base::Error;
 use kontiki_queues::DeleteIf;
-use kontiki_shards::{DeclarationTurn, Error, RetryPolicy, boxed};
+use kontiki_shards::{DeclarationTurn, RetryPolicy, boxed};
 use kontiki_state::catalog::{
     CatalogVersion, Command, Component, FeatureLevel, Parameter, ParameterKey, host, validate_name,
 };

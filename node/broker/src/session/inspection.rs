@@ -1,9 +1,10 @@
 //! Searching, summarizing and deleting the messages of a queue.
 
 use kontiki_access::Kind;
+use kontiki_base::Error;
 use kontiki_proto::v1::DeleteMessagesResponse;
 use kontiki_queues::inspection::{self, QueueScan, ScanPage, SummaryPage};
-use kontiki_shards::{Error, boxed};
+use kontiki_shards::boxed;
 
 use crate::counters::Verb;
 use crate::session::Session;

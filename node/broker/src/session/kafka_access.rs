@@ -8,7 +8,8 @@ use kontiki_access::{
     Acl, ClientQuota, EntityName, QuotaEntity, RateChange, RateLimit, ScramChange, ScramUser,
     Traffic, format_acl,
 };
-use kontiki_shards::{Error, boxed};
+use kontiki_base::Error;
+use kontiki_shards::boxed;
 
 use crate::counters::Verb;
 use crate::session::Session;

@@ -1,8 +1,9 @@
 //! The configs that Kafka's admin clients set on groups and brokers.
 
 use kontiki_access::{Kind, Right};
-use kontiki_shards::options::GroupOptions;
-use kontiki_shards::{Error, RetryPolicy, boxed};
+use kontiki_base::Error;
+use kontiki_base::options::GroupOptions;
+use kontiki_shards::{RetryPolicy, boxed};
 use kontiki_state::catalog::Command;
 use kontiki_state::catalog::configs::{ConfigChanges, ConfigResource, Configs};
 use kontiki_state::catalog::kafka::KafkaCommand;

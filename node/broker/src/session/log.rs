@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kontiki_access::{Kind, Right};
+use kontiki_base::{Code, Error};
 use kontiki_events::skip::{self, Skipped};
 use kontiki_log::ProducerInfo;
 use kontiki_log::browse::{Browse, BrowsePage};
@@ -16,7 +17,7 @@ use kontiki_log::subscriptions::{
     NewSubscription, SubscribeParams, SubscriptionPage, SubscriptionStream,
 };
 use kontiki_records::BatchHeader;
-use kontiki_shards::{Code, Error, Routing, boxed};
+use kontiki_shards::{Routing, boxed};
 
 use crate::counters::Verb;
 use crate::session::audit::Call;
@@ -395,5 +396,5 @@ fn check_transactional(protocol: Protocol, request: &produce::Request) -> Result
     }
     let detail = "record batch: only Kafka clients can produce transactional batches: use the \
                   Kafka protocol, or a unit of work";
-    Err(Error::new(kontiki_shards::Kind::Invalid, Code::INVALID_BATCH, detail))
+    Err(Error::new(kontiki_base::Kind::Invalid, Code::INVALID_BATCH, detail))
 }

@@ -3,8 +3,9 @@
 use std::pin::pin;
 
 use kontiki_access::{Client, Kind, Right};
+use kontiki_base::Error;
 use kontiki_lookups::{After, Get, KeyedRecord, List, Page};
-use kontiki_shards::{Error, boxed};
+use kontiki_shards::boxed;
 
 use crate::counters::Verb;
 use crate::session::Session;

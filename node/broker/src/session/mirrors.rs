@@ -1,9 +1,10 @@
 //! Mirrors of Kafka topics, and the offsets of their consumer groups.
 
 use kontiki_access::{Kind, Right};
+use kontiki_base::Error;
 use kontiki_groups::offsets::Offset;
 use kontiki_log::mirror::{MirrorRange, MirrorReply};
-use kontiki_shards::{Error, boxed};
+use kontiki_shards::boxed;
 use kontiki_state::settings::Cutover;
 use kontiki_topics::mirrors::{Mirror, MirrorSpec};
 

@@ -1,8 +1,9 @@
 //! Moves of partitions, queues and event stores between shards.
 
 use kontiki_access::{Kind, Right, Scope};
+use kontiki_base::Error;
 use kontiki_cluster::{ClusterDescription, DiskSpace};
-use kontiki_shards::{Error, boxed};
+use kontiki_shards::boxed;
 use kontiki_topics::moves::{Capacity, MoveReport, MoveRequest, PartitionRebalance};
 
 use crate::counters::Verb;

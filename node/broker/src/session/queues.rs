@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_access::{Kind, Principal, Right};
+use kontiki_base::{Code, Error, Kind as ErrorKind};
 use kontiki_proto::v1::ListQueuesRequest;
 use kontiki_queues::requests::{Reply, ReplyMessage, Request};
 use kontiki_queues::{
@@ -12,7 +13,7 @@ use kontiki_queues::{
     QueueSettings, Receive, Redrive, RedriveHandle, Send, SendOutcome, Settle, SettlementResult,
     Status, Task,
 };
-use kontiki_shards::{Code, Error, Kind as ErrorKind, boxed, validation};
+use kontiki_shards::{boxed, validation};
 use kontiki_topics::Locator;
 use tokio::time::Instant;
 

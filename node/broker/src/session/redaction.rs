@@ -6,8 +6,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kontiki_access::{Kind, Right};
+use kontiki_base::{Error, Kind as ErrorKind};
 use kontiki_queues::exchanges::{Argument, Exchange, sns};
-use kontiki_shards::{Error, Kind as ErrorKind, Node};
+use kontiki_shards::Node;
 use kontiki_state::catalog::host;
 use serde_json::{Map, Value};
 

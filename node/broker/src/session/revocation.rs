@@ -3,9 +3,9 @@
 use std::pin::{Pin, pin};
 
 use kontiki_access::{Client, Kind, Right};
+use kontiki_base::{Code, Error, Kind as ErrorKind};
 use kontiki_queues::requests::{ReplyMessage, Request};
 use kontiki_queues::{Action, Message, Receive, Settle, SettlementResult};
-use kontiki_shards::{Code, Error, Kind as ErrorKind};
 
 use crate::counters::Verb;
 use crate::session::{Protocol, Session, spans};

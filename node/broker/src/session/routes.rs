@@ -10,10 +10,11 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use kontiki_access::{Kind, Pattern, Right};
+use kontiki_base::dead_letter_targets::{DeadLetterRoute, TargetFinder};
+use kontiki_base::{Code, Error, Kind as ErrorKind};
 use kontiki_queues::exchanges::Publication;
 use kontiki_queues::{QueueSettings, Redrive};
-use kontiki_shards::dead_letter_targets::{DeadLetterRoute, TargetFinder};
-use kontiki_shards::{Code, Error, Kind as ErrorKind, Node, boxed};
+use kontiki_shards::{Node, boxed};
 use kontiki_state::catalog::{Catalog, Parameter, host};
 use serde_json::Value;
 

@@ -6,11 +6,12 @@
 use std::sync::Arc;
 
 use kontiki_access::{Kind, Right};
+use kontiki_base::Error;
 use kontiki_schemas::{
     ConfigChange, Configs, Converter, Definition, Registration, SchemaInfo, SchemaKey, Selector,
     SubjectSummary, Subjects, Version,
 };
-use kontiki_shards::{Error, boxed};
+use kontiki_shards::boxed;
 
 use crate::counters::Verb;
 use crate::session::Session;

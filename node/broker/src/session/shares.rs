@@ -7,14 +7,15 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use kontiki_access::{Client, Kind, Principal, Right};
+use kontiki_base::options::bounds;
+use kontiki_base::{Code, Error, Kind as ErrorKind};
 use kontiki_feeds::share::{
     Acknowledgement, Acquired, Consumer, Fetch, Progress, QueueNames, Settings,
 };
 use kontiki_groups::coordinator::{CoordinatorRequest, GroupKind, TopicPartition};
 use kontiki_groups::offsets::{Lag, Offset, Position};
 use kontiki_queues::Recipient;
-use kontiki_shards::options::bounds;
-use kontiki_shards::{Code, Error, Kind as ErrorKind, Routing, boxed};
+use kontiki_shards::{Routing, boxed};
 use kontiki_state::catalog::Catalog;
 use kontiki_state::group::CommittedOffset;
 use kontiki_storage::id::TopicId;

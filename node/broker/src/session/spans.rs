@@ -1,6 +1,7 @@
 //! Starts the spans of requests that store, deliver or settle messages. Without an exporter, no
 //! function here looks at a message.
 
+use kontiki_base::trace::{MessageSpan, MessageSummary, Operation, SpanBudget};
 use kontiki_events::event::{Event, NewEvent};
 use kontiki_events::request::Append;
 use kontiki_events::{store_name, trace};
@@ -8,7 +9,6 @@ use kontiki_log::produce::{Data, PartitionRecords};
 use kontiki_queues::exchanges::Publication;
 use kontiki_queues::requests::{Reply, Request};
 use kontiki_queues::{Message, NewMessage, Settle};
-use kontiki_shards::trace::{MessageSpan, MessageSummary, Operation, SpanBudget};
 use kontiki_state::catalog::host;
 use kontiki_transactions::unit::{Unit, UnitWrite};
 

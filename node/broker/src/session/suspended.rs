@@ -1,8 +1,9 @@
 //! SNS subscriptions whose queue was deleted. They are kept but deliver nothing. If the queue is
 //! recreated and its policy allows it, the SQS gateway reactivates them.
 
+use kontiki_base::Error;
 use kontiki_queues::exchanges::{BindingInfo, Subscriber};
-use kontiki_shards::{Error, boxed};
+use kontiki_shards::boxed;
 
 use crate::counters::Verb;
 use crate::session::Session;

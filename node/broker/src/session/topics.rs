@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use kontiki_access::{Kind, Right};
+use kontiki_base::{Error, Kind as ErrorKind};
 use kontiki_proto::v1::list_topics_response::Topic as TopicSummary;
-use kontiki_shards::{Error, Kind as ErrorKind, Routing, boxed};
+use kontiki_shards::{Routing, boxed};
 use kontiki_state::settings::CleanupPolicy;
 use kontiki_storage::id::TopicId;
 use kontiki_topics::grace::{GracePage, GraceRequest};

@@ -4,8 +4,9 @@
 use std::sync::Arc;
 
 use kontiki_access::{Kind, Right};
+use kontiki_base::Error;
 use kontiki_queues::exchanges::{Description, Publication};
-use kontiki_shards::{Error, boxed};
+use kontiki_shards::boxed;
 
 use crate::counters::Verb;
 use crate::headers;

@@ -1,9 +1,10 @@
 //! Finding messages by their ids, and the processing figures of queues.
 
 use kontiki_access::{Kind, Right};
+use kontiki_base::Error;
 use kontiki_events::store_name;
 use kontiki_proto::v1;
-use kontiki_shards::{Error, boxed};
+use kontiki_shards::boxed;
 use kontiki_tracking::{Visibility, processing};
 
 use crate::counters::Verb;

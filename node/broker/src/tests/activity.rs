@@ -110,8 +110,8 @@ async fn group_lag_is_summed_across_nodes_over_the_visible_topics() {
     }
 
     let mut activity = first.wait_activity("both groups are reported", is_reported).await;
-    activity.groups = kontiki_shards::NameFilter::matching(|name| name == "billing");
-    activity.topics = kontiki_shards::NameFilter::matching(|name| name == "orders");
+    activity.groups = kontiki_base::NameFilter::matching(|name| name == "billing");
+    activity.topics = kontiki_base::NameFilter::matching(|name| name == "orders");
     activity.redacted.take();
     let seen = activity.groups().map(|one| (one.group.as_str(), one.lag, one.topics.len()));
     assert_eq!(seen.collect::<Vec<_>>(), [("billing", Some(8), 1)]);

@@ -112,7 +112,7 @@ async fn led_partitions_wait_until_a_selected_topic_exists() {
 
 #[tokio::test]
 async fn work_on_a_shard_is_canceled_when_its_leadership_moves() {
-    let cluster = three_nodes(kontiki_shards::Options::default()).await;
+    let cluster = three_nodes(kontiki_base::Options::default()).await;
     cluster.nodes[&1].create("t", 1, Overrides::default()).await;
     let broker = &cluster.nodes[&cluster.leader("t")].broker;
     eventually("the leader is ready", || !broker.node().led_shards().is_empty()).await;

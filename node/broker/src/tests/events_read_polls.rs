@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kontiki_shards::filters::counting_yields;
+use kontiki_base::filters::counting_yields;
 use tokio::time::{Instant, sleep};
 
 use super::events_read::{

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use kontiki_access::{Kind, ResourceNames, Right, Rights, Rule, RuleSubject};
-use kontiki_shards::options::bounds;
+use kontiki_base::options::bounds;
 use kontiki_state::settings::Overrides;
 use kontiki_storage::memory::{CrashRetention, Disk};
 

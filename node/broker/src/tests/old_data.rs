@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kontiki_base::batch::{self, Record};
 use kontiki_proto::node::{HoldShardsRequest, ReleaseShardsRequest};
-use kontiki_shards::batch::{self, Record};
 use kontiki_shards::is_ready_leader;
 use kontiki_state::catalog::access::Password;
 use kontiki_state::catalog::{

@@ -3,7 +3,7 @@
 //! Kafka authorizes the configs of a resource separately from the resource, whereas a rule's
 //! `alter` and `describe` cover both. An ACL therefore has two sets of rights.
 
-use kontiki_shards::Error;
+use kontiki_base::Error;
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::catalog::access::{
     AclOperation, Kind, PRINCIPAL_BYTES_MAX, ResourceNames, Right, Rights, Rule, RuleSubject,

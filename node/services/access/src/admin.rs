@@ -6,7 +6,8 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use futures_util::future::join_all;
-use kontiki_shards::{Error, Kind, boxed};
+use kontiki_base::{Error, Kind};
+use kontiki_shards::boxed;
 use kontiki_state::catalog::access::{
     Password, Quota, QuotaChange, Role, Rule, RuleRow, RuleSubject, User,
 };

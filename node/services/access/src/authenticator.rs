@@ -9,7 +9,8 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError, RwLock, Weak};
 use std::time::Duration;
 
-use kontiki_shards::{Code, Error, Kind, Node, Tasks};
+use kontiki_base::{Code, Error, Kind, Tasks};
+use kontiki_shards::Node;
 use kontiki_state::catalog::access::Access;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;

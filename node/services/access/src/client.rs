@@ -4,7 +4,7 @@ use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use kontiki_shards::{Code, Error, Kind as ErrorKind};
+use kontiki_base::{Code, Error, Kind as ErrorKind};
 use kontiki_state::catalog::FeedOwner;
 use kontiki_state::catalog::access::{
     ADMINISTRATOR, Kind, ResourceNames, Right, Rights, Rule, RuleRow, RuleSubject,

@@ -6,9 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use kontiki_base::dead_letter_targets::TargetFinder;
+use kontiki_base::filters;
 use kontiki_routing::Pattern;
-use kontiki_shards::dead_letter_targets::TargetFinder;
-use kontiki_shards::filters;
 use kontiki_state::catalog::access::{Access, Kind, READER, Right, RuleSubject, WRITER};
 use kontiki_state::catalog::{Catalog, Component};
 

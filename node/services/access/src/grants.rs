@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound::{Included, Unbounded};
 use std::sync::Arc;
 
-use kontiki_shards::NameFilter;
+use kontiki_base::NameFilter;
 use kontiki_state::catalog::access::{
     ADMINISTRATOR, Access, AclOperation, Kind, READER, ResourceNames, Right, Rights, Rule, RuleRow,
     RuleSubject, WRITER,

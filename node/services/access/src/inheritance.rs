@@ -7,9 +7,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use kontiki_base::dead_letter_targets::{DeadLetterRoute, TargetFinder};
+use kontiki_base::{Error, filters};
 use kontiki_routing::Pattern;
-use kontiki_shards::dead_letter_targets::{DeadLetterRoute, TargetFinder};
-use kontiki_shards::{Error, filters};
 use kontiki_state::catalog::access::{
     Access, Kind, ResourceNames, Right, Rights, Rule, RuleSubject,
 };

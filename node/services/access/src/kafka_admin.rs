@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use kontiki_shards::{Code, Error, Kind as ErrorKind, boxed};
+use kontiki_base::{Code, Error, Kind as ErrorKind};
+use kontiki_shards::boxed;
 use kontiki_state::catalog::Command;
 use kontiki_state::catalog::access::{
     Kind, PRINCIPAL_BYTES_MAX, Rights, RuleSubject, ScramHash, ScramKeys,

@@ -1,6 +1,6 @@
 //! Regular expressions over names, as in RabbitMQ's permissions and policies.
 
-use kontiki_shards::Error;
+use kontiki_base::Error;
 use regex::{Regex, RegexBuilder};
 
 use crate::pcre;

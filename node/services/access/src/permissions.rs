@@ -1,7 +1,7 @@
 //! RabbitMQ-style permissions: three name patterns (configure, write, read) per user and virtual
 //! host. They add to the rights from allow rules; deny rules override them.
 
-use kontiki_shards::Error;
+use kontiki_base::Error;
 use kontiki_state::catalog::access::{Kind, Right, Rights};
 use serde::Deserialize;
 

@@ -3,7 +3,7 @@
 //! Rules are validated before they are written to the Raft log, so that a stored rule never fails
 //! to load.
 
-use kontiki_shards::{Code, Error, Kind as ErrorKind};
+use kontiki_base::{Code, Error, Kind as ErrorKind};
 use kontiki_state::catalog::access::{Kind, ResourceNames, Right, Rights, Rule, RuleSubject};
 use kontiki_state::catalog::{Catalog, host};
 

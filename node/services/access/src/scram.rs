@@ -8,7 +8,7 @@ use std::net::IpAddr;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use kontiki_shards::{Code, Error, Kind};
+use kontiki_base::{Code, Error, Kind};
 use kontiki_state::catalog::access::{ScramHash, ScramKeys};
 use ring::{digest, hmac};
 

@@ -6,7 +6,8 @@
 use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt as _};
-use kontiki_shards::{Code, Error, Kind, boxed};
+use kontiki_base::{Code, Error, Kind};
+use kontiki_shards::boxed;
 use kontiki_state::catalog::plan::{self, NewShard};
 use kontiki_state::catalog::{Catalog, Command, NodeState, SHARDS_MAX};
 use kontiki_storage::id::{NodeId, ShardId};

@@ -14,7 +14,8 @@ use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 use tokio::time::Instant;
 
 use super::{Cluster, is_follower, upgrade};
-use kontiki_shards::{Code, Error, Kind, boxed};
+use kontiki_base::{Code, Error, Kind};
+use kontiki_shards::boxed;
 
 const PLACEMENT_CHANGED: Code = Code(241);
 /// The longest wait for the shards to adopt a new feature level. Their leaders raise the rest.

@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
+use kontiki_base::{Code, Error, Kind};
 use kontiki_proto::node::status_response::shard::Role;
 use kontiki_proto::node::{IdentifyResponse, StatusRequest};
 use kontiki_raft::ForeignCaller;
-use kontiki_shards::{Code, Error, Kind};
 use kontiki_state::catalog::{NodeSpec, NodeState};
 use kontiki_state::mutant::{self, Mutant};
 use kontiki_storage::id::{NodeId, ShardId};

@@ -11,8 +11,9 @@ mod outages;
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 
+use kontiki_base::Error;
 use kontiki_proto::node::status_response::WaitingMove;
-use kontiki_shards::{Error, boxed};
+use kontiki_shards::boxed;
 use kontiki_state::catalog::{AutopilotMode, Catalog, Command, NodeState, plan};
 use kontiki_storage::id::{NodeId, ShardId};
 

@@ -25,7 +25,8 @@ use tonic::Status;
 
 use super::identity::{Identity, Membership};
 use super::{Cluster, MemberState, is_follower, new_follower, upgrade};
-use kontiki_shards::{Backoff, Code, Error, boxed};
+use kontiki_base::{Backoff, Code, Error};
+use kontiki_shards::boxed;
 
 const BACKOFF: Backoff = Backoff::from_millis(100, 2_000);
 /// How long an empty node tries only its configured addresses. A node that was moved to another

@@ -40,7 +40,8 @@ mod survey;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
-use kontiki_shards::{Tasks, boxed};
+use kontiki_base::Tasks;
+use kontiki_shards::boxed;
 use kontiki_state::catalog::NodeState;
 use kontiki_storage::id::{NodeId, ShardId};
 use tokio::time::Instant;

@@ -70,7 +70,8 @@ pub use self::health::{
 };
 pub use self::identity::{Identity, IdentityError};
 pub(crate) use self::member_state::MemberState;
-use kontiki_shards::{Code, Error, Kind, Node, ProposeOptions};
+use kontiki_base::{Code, Error, Kind};
+use kontiki_shards::{Node, ProposeOptions};
 
 kontiki_storage::settings! {
     /// Cluster membership settings.
@@ -204,7 +205,7 @@ struct Inner {
 
 impl Cluster {
     /// Creates the handle. Nothing happens until [`run`](Self::run) is called.
-    pub fn new(start: Start) -> Result<Self, kontiki_shards::InvalidOption> {
+    pub fn new(start: Start) -> Result<Self, kontiki_base::InvalidOption> {
         start.options.check_ranges("cluster")?;
         let node = start.spec.node;
         if start.identity.is_at_floor() {

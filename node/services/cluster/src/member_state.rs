@@ -8,7 +8,7 @@ use kontiki_state::catalog::NodeState;
 use kontiki_storage::id::ShardId;
 
 use super::{Cluster, Identity};
-use kontiki_shards::Error;
+use kontiki_base::Error;
 
 /// The membership state of this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -4,8 +4,9 @@
 //! of them are there. Every step is idempotent, and every node attempts them.
 
 use futures_util::future::{join_all, try_join_all};
+use kontiki_base::{Code, Error, Kind};
 use kontiki_proto::node::IdentifyResponse;
-use kontiki_shards::{Code, Error, Kind, Node, boxed};
+use kontiki_shards::{Node, boxed};
 use kontiki_state::catalog::{Catalog, Command, FeatureLevel, NodeState};
 use kontiki_state::partition;
 use kontiki_storage::id::ShardId;

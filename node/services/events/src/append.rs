@@ -19,8 +19,9 @@ mod turn;
 
 use std::sync::Arc;
 
+use kontiki_base::{Code, Error, Kind};
 use kontiki_shards::validation::Validation;
-use kontiki_shards::{Code, Error, Kind, PartitionLocation, boxed};
+use kontiki_shards::{PartitionLocation, boxed};
 use kontiki_state::transaction::TransactionId;
 
 pub(crate) use self::appender::Appenders;

@@ -10,7 +10,8 @@ mod store;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use kontiki_shards::{Kind, LedPartitions, while_leader};
+use kontiki_base::Kind;
+use kontiki_shards::{LedPartitions, while_leader};
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::time::Instant;
 

@@ -1,6 +1,6 @@
 //! Reads the correlation id from an event's JSON metadata, where KurrentDB's clients keep it.
 
-use kontiki_shards::headers::properties::BYTES_MAX;
+use kontiki_base::headers::properties::BYTES_MAX;
 use serde_json::Value;
 
 use crate::trace::METADATA_BYTES_MAX;

@@ -1,10 +1,10 @@
 //! Events, their limits, and their encoding as records.
 
 use bytes::Bytes;
+use kontiki_base::Error;
+use kontiki_base::headers::properties::{self, CORRELATION_ID};
+use kontiki_base::trace::{TRACEPARENT, TRACESTATE, TRACESTATE_BYTES_MAX, TraceContext};
 use kontiki_records::{BatchBuilder, Record};
-use kontiki_shards::Error;
-use kontiki_shards::headers::properties::{self, CORRELATION_ID};
-use kontiki_shards::trace::{TRACEPARENT, TRACESTATE, TRACESTATE_BYTES_MAX, TraceContext};
 use kontiki_state::partition::events::IdDigest;
 use minicbor::{Decode, Encode};
 use sha2::{Digest as _, Sha256};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use kontiki_shards::{Code, Error, Kind};
+use kontiki_base::{Code, Error, Kind};
 use regex::bytes::{Regex, RegexBuilder};
 
 use crate::event::{LOST_TYPE, is_system};

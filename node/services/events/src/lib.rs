@@ -33,7 +33,8 @@ pub mod visibility;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use kontiki_shards::{Node, Tasks};
+use kontiki_base::Tasks;
+use kontiki_shards::Node;
 use kontiki_topics::Topics;
 use prometheus_client::registry::Registry;
 

@@ -1,7 +1,7 @@
 //! The metadata of a stream: a JSON object in KurrentDB's format, whose `$` members set the limits.
 
 use bytes::Bytes;
-use kontiki_shards::Error;
+use kontiki_base::Error;
 use serde_json::{Map, Value};
 
 use crate::request::{LimitChanges, StreamRow, StreamStatus};

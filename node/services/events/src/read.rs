@@ -16,7 +16,8 @@ mod tags;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_shards::{Code, Error, Kind, PartitionLocation, boxed};
+use kontiki_base::{Code, Error, Kind};
+use kontiki_shards::{PartitionLocation, boxed};
 use kontiki_state::mutant::{self, Mutant};
 use tokio::time::Instant;
 

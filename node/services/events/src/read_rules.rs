@@ -7,9 +7,10 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use kontiki_base::Error;
 use kontiki_raft::Shard;
 use kontiki_shards::leader_read::ReadContext;
-use kontiki_shards::{Error, LedPartitions, PartitionLocation, while_leader};
+use kontiki_shards::{LedPartitions, PartitionLocation, while_leader};
 use kontiki_storage::Family;
 use kontiki_storage::engine::{KeyRange, Order, ScanLimit};
 use kontiki_storage::id::PartitionId;

@@ -8,10 +8,11 @@ mod plan;
 
 use std::sync::Arc;
 
+use kontiki_base::{Code, Error, Kind};
 use kontiki_shards::leader_read::{ReadContext, ReadOutput, deleted_error};
 pub use kontiki_shards::wire::Skipped;
 use kontiki_shards::wire::{Response, call};
-use kontiki_shards::{Code, Error, Kind, Node, PartitionLocation, ProposeOptions, Routing, boxed};
+use kontiki_shards::{Node, PartitionLocation, ProposeOptions, Routing, boxed};
 use kontiki_state::partition::events::read::EventIndex;
 use kontiki_state::partition::read;
 use kontiki_storage::View;
@@ -56,7 +57,7 @@ pub async fn serve(
     }
     // The scan of a large event index can outlast the request, so it has its own task.
     let (node, replica) = (Arc::clone(reading.node), reading.replica.clone());
-    let task = kontiki_shards::spawn_for_request(async move {
+    let task = kontiki_base::spawn_for_request(async move {
         let (view, space) = (replica.snapshot_view(), replica.view().1);
         if read::partition(view.as_ref(), space, partition)?.is_some_and(|it| it.is_moving()) {
             return Err(Error::moved());

@@ -1,6 +1,7 @@
 //! Finds and creates event stores.
 
-use kontiki_shards::{Code, Error, Kind, PartitionLocation, boxed};
+use kontiki_base::{Code, Error, Kind};
+use kontiki_shards::{PartitionLocation, boxed};
 use kontiki_state::catalog::Catalog;
 use kontiki_topics::NewTopic;
 

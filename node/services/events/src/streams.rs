@@ -1,6 +1,7 @@
 //! Changes the limits of streams and deletes them. Each change is an appended event.
 
-use kontiki_shards::{Error, boxed};
+use kontiki_base::Error;
+use kontiki_shards::boxed;
 
 use crate::append::{conflict_error, tombstoned_error};
 use crate::event::{METADATA_PREFIX, METADATA_TYPE, NewEvent, TOMBSTONE_TYPE};

@@ -1,7 +1,7 @@
 //! Reads the trace context from an event's JSON metadata: `traceparent` and `tracestate`, or the
 //! `$traceId` and `$spanId` that KurrentDB's clients write.
 
-use kontiki_shards::trace::TraceContext;
+use kontiki_base::trace::TraceContext;
 use serde_json::Value;
 
 /// Larger metadata is not parsed, which bounds the cost of an append.

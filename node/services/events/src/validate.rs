@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use kontiki_shards::{Code, Error, Kind};
+use kontiki_base::{Code, Error, Kind};
 
 use crate::event::{
     ID_BYTES_MAX, METADATA_PREFIX, METADATA_TYPE, NAME_BYTES_MAX, NewEvent, STREAM_BYTES_MAX,

@@ -1,9 +1,10 @@
 //! Tells the holder of an event's copy whether the event has been hidden since. It reads only index
 //! rows, on the store's leader.
 
+use kontiki_base::{Error, Kind};
 use kontiki_shards::leader_read::{ReadContext, ReadOutput, StorageResult};
 use kontiki_shards::wire::{Request, Response, decode, encode};
-use kontiki_shards::{Error, Kind, PartitionLocation, boxed, peer_requests};
+use kontiki_shards::{PartitionLocation, boxed, peer_requests};
 use kontiki_state::catalog::Catalog;
 use kontiki_state::model_mutant::ModelMutant;
 use kontiki_state::partition::events::read::EventIndex;

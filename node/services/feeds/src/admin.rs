@@ -4,14 +4,15 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
+use kontiki_base::options::bounds;
+use kontiki_base::{Code, Error, Kind, NameFilter};
 use kontiki_events::filter::CompiledFilter;
 use kontiki_log::subscriptions::{
     Lag, NewSubscription, PatternSyntax, Start, check_filter, compile_pattern, matching_topics,
 };
 use kontiki_shards::leader_read::{ReadContext, ReadOutput};
-use kontiki_shards::options::bounds;
 use kontiki_shards::wire::{Positions, Response, call};
-use kontiki_shards::{Code, Error, Kind, NameFilter, RetryPolicy, boxed};
+use kontiki_shards::{RetryPolicy, boxed};
 use kontiki_state::Rejection;
 use kontiki_state::catalog::{Command, FeatureLevel, Feed, FeedFilter, FeedOwner};
 use kontiki_state::partition::{PositionKey, read};

@@ -8,13 +8,13 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kontiki_base::batch::replication_time;
+use kontiki_base::trace::{MessageSpan, Operation};
+use kontiki_base::{Error, Kind};
 use kontiki_log::subscriptions::MatchCounts;
 use kontiki_queues::{MESSAGES_MAX, NewMessage, staging};
 use kontiki_records::Record;
-use kontiki_shards::batch::replication_time;
 use kontiki_shards::leader_read::ReadContext;
-use kontiki_shards::trace::{MessageSpan, Operation};
-use kontiki_shards::{Error, Kind};
 use kontiki_state::Rejection;
 use kontiki_state::partition::ExpiredRange;
 use kontiki_state::partition::transaction::AdvancePosition;

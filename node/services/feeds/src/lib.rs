@@ -29,11 +29,12 @@ mod window;
 
 use std::sync::Arc;
 
+use kontiki_base::Tasks;
 use kontiki_events::Events;
 use kontiki_groups::Groups;
 use kontiki_log::Log;
 use kontiki_queues::Queues;
-use kontiki_shards::{Node, Tasks};
+use kontiki_shards::Node;
 use kontiki_state::catalog::Subscription;
 pub use kontiki_state::catalog::{FEED_LABEL_BYTES_MAX, FeedFilter, FeedOwner};
 pub use kontiki_state::event_filter::{EventFilter, TextMatch};

@@ -3,11 +3,11 @@
 use std::fmt::Write as _;
 
 use bytes::Bytes;
+use kontiki_base::headers::properties::CORRELATION_ID;
+use kontiki_base::validator::EXEMPT_HEADER;
 use kontiki_events::event::{Event, LINK_TYPE, is_schema_exempt, link_target, type_of};
 use kontiki_queues::{ID_BYTES_MAX, NewMessage, QueueSettings};
 use kontiki_records::{Header, Record};
-use kontiki_shards::headers::properties::CORRELATION_ID;
-use kontiki_shards::validator::EXEMPT_HEADER;
 use sha2::{Digest as _, Sha256};
 
 use super::BY_CORRELATION_LABEL;
@@ -203,8 +203,8 @@ impl Origin {
 
 #[cfg(test)]
 mod tests {
+    use kontiki_base::batch::STORED_LIMITS;
     use kontiki_records::{BatchBuilder, Compression};
-    use kontiki_shards::batch::STORED_LIMITS;
 
     use super::*;
 

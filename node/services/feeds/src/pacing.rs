@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use kontiki_shards::{Backoff, Code, Error, Kind};
+use kontiki_base::{Backoff, Code, Error, Kind};
 use tokio::time::Instant;
 
 /// The bytes to read for each message of a batch, and the least to read.

@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use kontiki_base::Tasks;
 use kontiki_log::subscriptions::{Pattern, matching_topics, pattern_of};
 use kontiki_raft::Shard;
-use kontiki_shards::{PartitionLocation, Tasks};
+use kontiki_shards::PartitionLocation;
 use kontiki_state::catalog::{Catalog, CatalogVersion, Subscription, Topic};
 use kontiki_state::group::TopicPartition;
 use kontiki_state::partition::PositionKey;

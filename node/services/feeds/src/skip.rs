@@ -6,9 +6,10 @@
 
 use std::time::Duration;
 
-use kontiki_shards::discards::Reason;
+use kontiki_base::discards::Reason;
+use kontiki_base::{Code, Error, Kind};
+use kontiki_shards::boxed;
 use kontiki_shards::wire::Positions;
-use kontiki_shards::{Code, Error, Kind, boxed};
 use kontiki_state::Rejection;
 use kontiki_state::partition::PositionKey;
 use kontiki_state::partition::transaction::AdvancePosition;

@@ -4,17 +4,18 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kontiki_base::batch::STORED_LIMITS;
+use kontiki_base::{Code, Error, Kind, filters};
 use kontiki_events::event::{Event, type_of};
 use kontiki_events::filter::CompiledFilter;
 use kontiki_events::visibility::{EventKey, Visibility};
 use kontiki_raft::Shard;
 use kontiki_records::{Batch, Record};
-use kontiki_shards::batch::STORED_LIMITS;
 use kontiki_shards::leader_read::{ReadContext, ReadOutput};
 use kontiki_shards::wire::{
     PeerRequest as _, Select, SelectPart, SelectedPart, SelectedRecords, call,
 };
-use kontiki_shards::{Code, Error, Kind, Node, PartitionLocation, filters, is_ready_leader};
+use kontiki_shards::{Node, PartitionLocation, is_ready_leader};
 use kontiki_state::catalog::access::Access;
 use kontiki_state::catalog::{Feed, Subscription};
 use kontiki_state::partition::{PartitionState, Position, PositionKey, read};

@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use kontiki_base::{Error, Kind};
 use kontiki_events::visibility::{EventKey, Visibility};
 use kontiki_queues::{DeliveryState, Message, inspection, offset_of};
 use kontiki_raft::Shard;
-use kontiki_shards::{Error, Kind};
 use kontiki_state::catalog::Catalog;
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::time::{Instant, sleep};

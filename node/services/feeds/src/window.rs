@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use kontiki_shards::{WriteSlot, WriteWindow};
+use kontiki_base::{WriteSlot, WriteWindow};
 use kontiki_storage::id::NodeId;
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 use tokio::time::Instant;

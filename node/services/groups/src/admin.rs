@@ -1,9 +1,10 @@
 //! Lists, describes and deletes groups.
 
 use futures_util::future::join_all;
-use kontiki_shards::options::bounds;
+use kontiki_base::options::bounds;
+use kontiki_base::{Error, NameFilter};
 use kontiki_shards::wire::PeerRequest as _;
-use kontiki_shards::{Error, NameFilter, Routing, boxed};
+use kontiki_shards::{Routing, boxed};
 use kontiki_state::catalog::Cluster;
 use kontiki_state::group::{GroupSummary, SHORT_NAME_BYTES_MAX};
 use kontiki_storage::id::ShardId;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kontiki_shards::NameFilter;
+use kontiki_base::NameFilter;
 use kontiki_storage::id::TopicId;
 
 use crate::Groups;

@@ -1,7 +1,8 @@
 //! Copies committed offsets from the source of mirrors.
 
+use kontiki_base::Error;
 use kontiki_log::offsets::{OffsetSpec, Query};
-use kontiki_shards::{Error, ProposeOptions, Retries, Routing, boxed};
+use kontiki_shards::{ProposeOptions, Retries, Routing, boxed};
 use kontiki_state::group::{Command, PartitionCommit, Reply};
 use kontiki_state::{Rejection, shard};
 

@@ -1,6 +1,6 @@
 //! Client-facing errors for consumer groups.
 
-use kontiki_shards::{Code, Error, Kind};
+use kontiki_base::{Code, Error, Kind};
 
 use crate::coordinator::GroupRejection;
 

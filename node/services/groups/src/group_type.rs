@@ -1,6 +1,6 @@
 //! Keeps share groups and other groups apart. They have one namespace, and never change their type.
 
-use kontiki_shards::{Code, Error, Kind};
+use kontiki_base::{Code, Error, Kind};
 
 use crate::coordinator::CoordinatorRequest;
 use crate::request::GroupOperation;

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_shards::{Code, Error, Routing};
+use kontiki_base::{Code, Error};
+use kontiki_shards::Routing;
 use kontiki_state::group::CommittedOffset;
 use kontiki_storage::id::TopicId;
 use tokio::sync::OwnedSemaphorePermit;
@@ -128,7 +129,7 @@ impl Groups {
 
 #[cfg(test)]
 mod tests {
-    use kontiki_shards::Kind;
+    use kontiki_base::Kind;
 
     use super::*;
 

@@ -10,11 +10,12 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
+use kontiki_base::Error;
+use kontiki_base::object_metrics::{Exported, encode_omitted, top};
+use kontiki_base::options::bounds;
 use kontiki_log::{LAG_AGE_MAX, lag_interval, lag_pause};
 use kontiki_raft::Shard;
-use kontiki_shards::object_metrics::{Exported, encode_omitted, top};
-use kontiki_shards::options::bounds;
-use kontiki_shards::{Error, is_ready_leader};
+use kontiki_shards::is_ready_leader;
 use kontiki_state::group::read;
 use kontiki_storage::id::ShardId;
 use prometheus_client::collector::Collector;

@@ -43,9 +43,10 @@ mod transactional;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
+use kontiki_base::options::bounds;
+use kontiki_base::{Error, Tasks};
 use kontiki_log::Log;
-use kontiki_shards::options::bounds;
-use kontiki_shards::{Error, Node, Tasks};
+use kontiki_shards::Node;
 use kontiki_state::catalog::Cluster;
 use kontiki_state::group;
 use kontiki_state::mutant::{self, Mutant};

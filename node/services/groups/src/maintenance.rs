@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kontiki_base::Error;
 use kontiki_raft::Shard;
-use kontiki_shards::Error;
 use kontiki_state::group::{Command, CommittedOffset, OFFSETS_MAX, Reply, TopicPartition, read};
 use kontiki_storage::id::ShardId;
 use tokio::time::Instant;

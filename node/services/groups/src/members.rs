@@ -1,6 +1,7 @@
 //! Forwards members' join, heartbeat and leave requests to the group coordinator.
 
-use kontiki_shards::{Error, Routing, boxed};
+use kontiki_base::Error;
+use kontiki_shards::{Routing, boxed};
 
 use crate::Groups;
 use crate::coordinator::{CoordinatorRequest, CoordinatorResponse};

@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use kontiki_shards::{Code, Error, Kind, boxed};
+use kontiki_base::{Code, Error, Kind};
+use kontiki_shards::boxed;
 use kontiki_state::catalog::configs::SESSION_TIMEOUT;
 use prometheus_client::metrics::gauge::Gauge;
 use tokio::time::Instant;

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use kontiki_base::options::bounds;
+use kontiki_base::{Code, Error, Kind, NameFilter};
 use kontiki_log::offsets::{Backlog, FoundOffset, OffsetSpec, Query, Unread};
-use kontiki_shards::options::bounds;
-use kontiki_shards::{Code, Error, Kind, NameFilter, Routing, boxed};
+use kontiki_shards::{Routing, boxed};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::group::{CommittedOffset, OFFSETS_MAX, PartitionCommit};
 use kontiki_storage::id::{ShardId, TopicId};

@@ -4,8 +4,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use kontiki_base::Error;
 use kontiki_shards::wire::{PeerRequest, Request, Response, decode, encode};
-use kontiki_shards::{Error, Routing, peer_requests};
+use kontiki_shards::{Routing, peer_requests};
 use kontiki_state::group::{CommittedOffset, GroupSummary, PartitionCommit, TopicPartition};
 use kontiki_storage::id::ShardId;
 use minicbor::{Decode, Encode};

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use kontiki_base::Error;
+use kontiki_shards::is_ready_leader;
 use kontiki_shards::leader_read::{ReadContext, ReadOutput};
 use kontiki_shards::wire::{Response, decode, encode};
-use kontiki_shards::{Error, is_ready_leader};
 use kontiki_state::group::{CommittedOffset, TopicPartition, read};
 use kontiki_state::mutant::{self, Mutant};
 use kontiki_storage::View;

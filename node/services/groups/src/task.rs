@@ -8,10 +8,11 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kontiki_base::options::GroupOptions;
+use kontiki_base::{Code, Error, Kind};
 use kontiki_raft::Shard;
+use kontiki_shards::is_ready_leader;
 use kontiki_shards::leader_read::ReadContext;
-use kontiki_shards::options::GroupOptions;
-use kontiki_shards::{Code, Error, Kind, is_ready_leader};
 use kontiki_state::catalog::configs::{HEARTBEAT_INTERVAL, SESSION_TIMEOUT, share};
 use kontiki_state::group::{Command, PartitionCommit, Reply, SaveGroup, TopicPartition, read};
 use kontiki_storage::View;
@@ -194,7 +195,7 @@ impl Groups {
                 continue;
             }
             let (groups, shard, group) = (Arc::clone(&self), shard.clone(), key.1.clone());
-            kontiki_shards::spawn_for_request(
+            kontiki_base::spawn_for_request(
                 async move { groups.enqueue(&shard, group, one).await },
             );
         }
@@ -526,7 +527,7 @@ impl GroupTask {
         let node = &self.groups.node;
         let done = node.call_group(self.shard.id(), command, node.default_deadline());
         let shard = self.shard.clone();
-        kontiki_shards::spawn_for_request(async move {
+        kontiki_base::spawn_for_request(async move {
             let result = match done.await {
                 Ok(Reply::Done { .. }) => Ok(success),
                 Ok(Reply::VersionConflict { .. }) => Err(not_leader(&shard)),

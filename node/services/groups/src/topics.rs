@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use kontiki_access::readable_topics;
+use kontiki_base::NameFilter;
 use kontiki_routing::Syntax;
-use kontiki_shards::{CatalogCopy, NameFilter};
+use kontiki_shards::CatalogCopy;
 use kontiki_state::catalog::access::Access;
 use kontiki_state::catalog::{Catalog, CatalogVersion, Topic};
 use kontiki_storage::id::TopicId;

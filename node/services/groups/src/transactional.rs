@@ -4,7 +4,8 @@
 
 use std::collections::BTreeSet;
 
-use kontiki_shards::{Code, Error, Kind, Routing, boxed};
+use kontiki_base::{Code, Error, Kind};
+use kontiki_shards::{Routing, boxed};
 use kontiki_state::group::OFFSETS_MAX;
 
 use crate::Groups;

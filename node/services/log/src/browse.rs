@@ -15,9 +15,11 @@ mod step;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use kontiki_base::filters::{YieldBudget, verdict};
+use kontiki_base::{Error, NameFilter};
 pub use kontiki_filter::Meta;
-pub use kontiki_shards::filters::{ScanFilter, YieldBudget, verdict};
-use kontiki_shards::{Error, NameFilter, Routing, boxed};
+pub use kontiki_shards::ScanFilter;
+use kontiki_shards::{Routing, boxed};
 use kontiki_state::partition::Jumps;
 use tokio::time::Instant;
 

@@ -22,8 +22,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use kontiki_base::{Backoff, Tasks};
 use kontiki_raft::Shard;
-use kontiki_shards::{Backoff, LedPartitions, Node, Tasks};
+use kontiki_shards::{LedPartitions, Node};
 use kontiki_storage::id::{Offset, PartitionId};
 use tokio::time::Instant;
 

@@ -8,10 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kontiki_shards::options::bounds;
-use kontiki_shards::trace::{Operation, SpanBudget};
+use kontiki_base::Error;
+use kontiki_base::options::bounds;
+use kontiki_base::trace::{Operation, SpanBudget};
+use kontiki_shards::Routing;
 pub use kontiki_shards::wire::Isolation;
-use kontiki_shards::{Error, Routing};
 use tokio::time::Instant;
 
 pub use self::limits::{ByteAllowance, ByteBudget};
@@ -35,7 +36,7 @@ pub struct FetchPartition {
 /// A fetch request.
 #[derive(Debug, Clone)]
 pub struct Request {
-    /// Partitions to read: 1 ..= [`kontiki_shards::options::bounds::PARTITIONS_MAX`].
+    /// Partitions to read: 1 ..= [`kontiki_base::options::bounds::PARTITIONS_MAX`].
     pub partitions: Vec<FetchPartition>,
     /// Number of bytes to wait for; 0 is treated as 1.
     pub min_bytes: u32,

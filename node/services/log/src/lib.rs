@@ -35,9 +35,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use kontiki_base::Tasks;
 use kontiki_proto::node::subscriptions_response;
+use kontiki_shards::Node;
 use kontiki_shards::batcher::Batcher;
-use kontiki_shards::{Node, Tasks};
 use kontiki_storage::id::SubscriptionId;
 use kontiki_topics::Topics;
 use prometheus_client::collector::Collector;

@@ -1,12 +1,13 @@
 //! Appends the record batches of a Kafka topic to its mirror, at the same offsets.
 
 use bytes::Bytes;
+use kontiki_base::headers::reserved;
+use kontiki_base::options::bounds;
+use kontiki_base::{Code, Error, Kind, batch};
 use kontiki_records::{
     Batch, BatchBuilder, BatchHeader, Decompressor, Limits, RecordRef, TimestampType,
 };
-use kontiki_shards::headers::reserved;
-use kontiki_shards::options::bounds;
-use kontiki_shards::{Code, Error, Kind, ProposeOptions, Retries, batch, boxed};
+use kontiki_shards::{ProposeOptions, Retries, boxed};
 pub use kontiki_state::partition::mirror::MirrorReply;
 use kontiki_state::partition::mirror::{AppendMirrored, BATCHES_MAX, MirroredBatch};
 use kontiki_state::{partition, shard};

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use kontiki_shards::{Error, Node};
+use kontiki_base::Error;
+use kontiki_shards::Node;
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::time::Instant;
 

@@ -6,9 +6,10 @@ use std::ops::Range;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use kontiki_shards::options::bounds;
+use kontiki_base::Error;
+use kontiki_base::options::bounds;
 use kontiki_shards::wire::{Counting, Isolation};
-use kontiki_shards::{Error, Routing, boxed, wire};
+use kontiki_shards::{Routing, boxed, wire};
 use kontiki_state::partition::read;
 use kontiki_storage::id::{Offset, PartitionId, ShardId};
 use tokio::time::Instant;

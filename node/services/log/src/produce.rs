@@ -13,14 +13,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use kontiki_base::headers::reserved;
+use kontiki_base::options::bounds;
+use kontiki_base::{Error, Share};
 use kontiki_records::{Batch, Producer};
 pub use kontiki_records::{Compression, partition_for_key};
 use kontiki_shards::batching;
-use kontiki_shards::headers::reserved;
 use kontiki_shards::moves::{AppendRequest, PendingAppend};
-use kontiki_shards::options::bounds;
 use kontiki_shards::{
-    Admission, Error, PartitionLocation, ProposeOptions, Retries, Routing, Share, ShutdownGuard,
+    Admission, PartitionLocation, ProposeOptions, Retries, Routing, ShutdownGuard,
 };
 use kontiki_state::partition::{self, Append, BatchAppendReply, BatchHeader};
 use kontiki_state::settings::TimestampType;
@@ -36,7 +37,7 @@ pub use self::invalid::RecordFault;
 use self::semantics::KafkaLimits;
 pub use self::semantics::{Resumption, Semantics};
 use crate::Log;
-pub use kontiki_shards::batch::Record;
+pub use kontiki_base::batch::Record;
 
 /// The shortest time for which a write with [`Acks::None`] waits for a leader.
 const DETACHED_TIMEOUT_MIN: Duration = Duration::from_millis(bounds::TIMEOUT_MS_DEFAULT as u64);
@@ -412,7 +413,7 @@ fn detach(
         }
     };
     let results = writes.iter().map(result).collect();
-    let task = kontiki_shards::spawn_for_request(async move {
+    let task = kontiki_base::spawn_for_request(async move {
         let outcomes = join_all(writes.into_iter().map(|write| write.outcome(deadline))).await;
         drop(guards);
         for error in outcomes.into_iter().filter_map(Result::err) {

@@ -1,7 +1,8 @@
 //! Lists the idempotent producers that a partition tracks.
 
+use kontiki_base::Error;
+use kontiki_shards::boxed;
 use kontiki_shards::leader_read::ReadContext;
-use kontiki_shards::{Error, boxed};
 use kontiki_state::partition::transaction::OpenTransaction;
 use kontiki_state::partition::{PartitionState, ProducerState, read};
 use kontiki_storage::id::ProducerId;

@@ -2,7 +2,8 @@
 
 use std::ops::Range;
 
-use kontiki_shards::{Error, RetryPolicy, boxed};
+use kontiki_base::Error;
+use kontiki_shards::{RetryPolicy, boxed};
 use kontiki_state::catalog::{Command, Reply};
 use tokio::sync::Mutex;
 

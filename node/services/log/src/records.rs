@@ -1,8 +1,9 @@
 //! Deletes records from the start of a partition.
 
 use futures_util::future::join_all;
-use kontiki_shards::options::bounds;
-use kontiki_shards::{Code, Error, Kind, boxed};
+use kontiki_base::options::bounds;
+use kontiki_base::{Code, Error, Kind};
+use kontiki_shards::boxed;
 use kontiki_state::partition;
 use kontiki_storage::id::Offset;
 use tokio::time::Instant;

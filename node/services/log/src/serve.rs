@@ -6,9 +6,10 @@ mod records;
 pub(crate) mod select;
 
 use bytes::Bytes;
+use kontiki_base::Error;
 use kontiki_shards::leader_read::{ReadContext, ReadOutput};
 use kontiki_shards::wire::{self, Attach, Fetch, OffsetQuery, OffsetSpec, Positions, Select, call};
-use kontiki_shards::{Error, Node, Routing};
+use kontiki_shards::{Node, Routing};
 use kontiki_state::partition::ExpiredRange;
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::time::Instant;

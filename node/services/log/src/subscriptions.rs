@@ -33,8 +33,8 @@ mod stream;
 
 use std::sync::Arc;
 
+use kontiki_base::{Code, Error, Kind};
 pub use kontiki_routing::Pattern;
-use kontiki_shards::{Code, Error, Kind};
 pub use kontiki_state::catalog::Start;
 use kontiki_state::catalog::{Catalog, Subscription, Topic};
 pub use kontiki_state::filter::{FilterText, Language, PatternSyntax};
@@ -109,7 +109,7 @@ pub fn compile_pattern(text: &str, syntax: PatternSyntax) -> Result<Pattern, Err
         let expected = "a topic pattern, such as orders.*";
         return Err(Error::invalid("pattern", "empty", expected));
     }
-    let syntax = kontiki_shards::filters::syntax(syntax);
+    let syntax = kontiki_base::filters::syntax(syntax);
     let to_error =
         |error| Error::new(Kind::Invalid, Code::INVALID_FIELD, format!("pattern: {error}"));
     Pattern::compile(text, syntax).map_err(to_error)

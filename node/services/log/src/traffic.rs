@@ -11,9 +11,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
+use kontiki_base::object_metrics::{Exported, encode_omitted, top};
 use kontiki_records::BatchHeader;
 use kontiki_shards::Node;
-use kontiki_shards::object_metrics::{Exported, encode_omitted, top};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 

@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-use kontiki_shards::{Code, Error, Kind, Routing};
+use kontiki_base::{Code, Error, Kind};
+use kontiki_shards::Routing;
 use tokio::time::{Instant, sleep_until};
 
 use crate::Lookups;

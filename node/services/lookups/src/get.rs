@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
+use kontiki_base::Error;
 use kontiki_records::partition_for_key;
-use kontiki_shards::{Error, boxed};
+use kontiki_shards::boxed;
 use kontiki_state::catalog::PartitionPlacement;
 use kontiki_storage::id::ShardId;
 use minicbor::bytes::ByteVec;

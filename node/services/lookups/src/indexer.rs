@@ -7,10 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kontiki_base::batch::STORED_LIMITS;
+use kontiki_base::{Backoff, Code, Error, Kind};
 use kontiki_raft::Shard;
-use kontiki_shards::batch::STORED_LIMITS;
 use kontiki_shards::leader_read::{ReadAhead, ReadContext, StorageResult};
-use kontiki_shards::{Backoff, Code, Error, Kind, Node, is_ready_leader};
+use kontiki_shards::{Node, is_ready_leader};
 use kontiki_state::partition::lookups::{self, IndexLookups, LookupRow, RowChange, Unindexed};
 use kontiki_state::partition::read::{self, FetchLimit};
 use kontiki_state::partition::{Command, LookupProgress, PartitionState, Reply};

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use kontiki_base::Tasks;
 use kontiki_raft::Shard;
-use kontiki_shards::{LedPartitions, Node, Tasks};
+use kontiki_shards::{LedPartitions, Node};
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::sync::Semaphore;
 use tokio::task::AbortHandle;

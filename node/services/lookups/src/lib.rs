@@ -29,8 +29,9 @@ mod wire;
 
 use std::sync::Arc;
 
+use kontiki_base::Tasks;
 use kontiki_groups::Groups;
-use kontiki_shards::{Node, Tasks};
+use kontiki_shards::Node;
 use prometheus_client::registry::Registry;
 
 use self::indexers::Indexers;

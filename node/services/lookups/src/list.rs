@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
-use kontiki_shards::{Error, boxed};
+use kontiki_base::Error;
+use kontiki_shards::boxed;
 use kontiki_state::catalog::PartitionPlacement;
 use kontiki_storage::id::ShardId;
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use bytes::Bytes;
+use kontiki_base::Error;
 use kontiki_records::Decompressor;
-use kontiki_shards::Error;
 use kontiki_shards::leader_read::{ReadAhead, ReadContext, StorageResult};
 use kontiki_state::partition::lookups;
 use kontiki_state::partition::read::Batch;

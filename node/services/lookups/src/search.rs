@@ -6,8 +6,9 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::try_join_all;
+use kontiki_base::Error;
+use kontiki_shards::Node;
 use kontiki_shards::leader_read::StorageResult;
-use kontiki_shards::{Error, Node};
 use kontiki_state::catalog::PartitionPlacement;
 use kontiki_state::partition::lookups;
 use kontiki_state::partition::read::{self, BatchReadPlan, FetchLimit};

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use kontiki_base::{Code, Error, Kind};
 use kontiki_shards::leader_read::{RECHECK_INTERVAL, ReadContext, ReadOutput, StorageResult};
 use kontiki_shards::wire::{Response, decode, encode};
-use kontiki_shards::{Code, Error, Kind};
 use kontiki_state::partition::{PartitionState, lookups, read};
 use kontiki_storage::View;
 use kontiki_storage::engine::{KeyRange, ScanLimit};

@@ -1,6 +1,6 @@
 //! Finds the partitions of a topic that has lookups.
 
-use kontiki_shards::{Code, Error, Kind};
+use kontiki_base::{Code, Error, Kind};
 use kontiki_state::catalog::{Catalog, PartitionPlacement};
 use tokio::time::Instant;
 

@@ -2,9 +2,10 @@
 //! whose field numbers are only ever appended.
 
 use bytes::Bytes;
+use kontiki_base::Error;
 use kontiki_records::{Header, RecordRef};
+use kontiki_shards::peer_requests;
 use kontiki_shards::wire::{Request, Response, VERSION, decode, encode};
-use kontiki_shards::{Error, peer_requests};
 use kontiki_state::codec;
 use minicbor::bytes::{ByteSlice, ByteVec};
 use minicbor::{Decode, Encode};

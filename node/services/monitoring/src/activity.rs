@@ -29,10 +29,10 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, OnceLock, PoisonError};
 
 use kontiki_access::Kind;
+use kontiki_base::NameFilter;
+use kontiki_base::discards::Reason;
 use kontiki_feeds as feeds;
 use kontiki_queues::{BreakerState, Counts, Outcomes, QueueSettings};
-use kontiki_shards::NameFilter;
-use kontiki_shards::discards::Reason;
 use kontiki_state::catalog::{Catalog, Cluster, Topic};
 use kontiki_transactions::inspection::Oldest;
 use tokio::time::Instant;

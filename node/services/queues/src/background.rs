@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kontiki_shards::Tasks;
+use kontiki_base::Tasks;
 use prometheus_client::registry::Registry;
 
 use crate::administration::cleanup;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kontiki_shards::Error;
+use kontiki_base::Error;
 
 /// Maximum number of messages that one call may send, receive or settle.
 pub const MESSAGES_MAX: usize = 1_000;

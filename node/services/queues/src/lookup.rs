@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use kontiki_shards::discards::Reason;
-use kontiki_shards::{CatalogCopy, Code, Error, Kind, Node, PartitionLocation};
+use kontiki_base::discards::Reason;
+use kontiki_base::{Code, Error, Kind};
+use kontiki_shards::{CatalogCopy, Node, PartitionLocation};
 use kontiki_state::catalog::Catalog;
 use kontiki_state::queue::{QueueSettings, Reply};
 use kontiki_storage::id::{PartitionId, TopicId};

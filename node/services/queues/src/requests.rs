@@ -12,10 +12,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kontiki_base::memory::Share;
+use kontiki_base::options::bounds;
+use kontiki_base::{Code, Error, Kind};
 use kontiki_records::Header;
-use kontiki_shards::memory::Share;
-use kontiki_shards::options::bounds;
-use kontiki_shards::{Code, Error, Kind};
 use kontiki_storage::id::NodeId;
 use tokio::time::Instant;
 

@@ -11,10 +11,10 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kontiki_base::{Code, Error, Kind};
 use kontiki_shards::leader_read::{ReadContext, ReadOutput, StorageResult, deleted_error};
 use kontiki_shards::outbox::release_if_slow;
 use kontiki_shards::wire::{Consumer, DeliveredMessage, Peek, QueueCounts, Receive, Response};
-use kontiki_shards::{Code, Error, Kind};
 use kontiki_state::partition::read as partitions;
 use kontiki_state::queue::read::{self as rows, MessageState};
 use kontiki_state::queue::{Acquire, Command, Reply};

@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use kontiki_base::{Error, NameFilter};
 use kontiki_proto::node::PassReplyRequest;
 use kontiki_raft::Shard;
 use kontiki_shards::batcher::Batcher;
-use kontiki_shards::{Error, NameFilter, Node, PartitionLocation, QueueEvents};
+use kontiki_shards::{Node, PartitionLocation, QueueEvents};
 use kontiki_state::catalog::access::Access;
 use kontiki_state::catalog::{Routes, RoutingChange};
 use kontiki_state::queue::{self, ConsumerWakeup, QueueSettings};

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use kontiki_base::{Code, Error};
 use kontiki_formats::convert::Patch;
-use kontiki_shards::{Code, Error, boxed};
+use kontiki_shards::boxed;
 use kontiki_state::catalog::schemas::{
     self as stored, Change, Configs, Converter, Registry, Selector, check_converter, check_subject,
 };

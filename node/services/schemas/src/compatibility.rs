@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use kontiki_base::{Code, Error, Kind};
 use kontiki_formats::{Incompatibility, Schema};
-use kontiki_shards::{Code, Error, Kind};
 use kontiki_state::catalog::schemas::{Compatibility, Guid, Registry, Selector, Version};
 
 use crate::compile::invalid;

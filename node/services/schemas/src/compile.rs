@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use kontiki_base::{Code, Error, Kind};
 use kontiki_formats::limits::DEPENDENCIES_MAX;
 use kontiki_formats::{Dependency, Format, Schema, inline_avro};
-use kontiki_shards::{Code, Error, Kind};
 use kontiki_state::catalog::schemas::{self as stored, Guid, Reference, Registry, Selector};
 use sha2::{Digest as _, Sha256};
 use tokio::runtime::{Handle, RuntimeFlavor};

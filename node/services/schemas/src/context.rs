@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kontiki_shards::NameFilter;
+use kontiki_base::NameFilter;
 use kontiki_state::catalog::schemas::{Registry, Schema, Version};
 
 /// Returns the schema that `id` names for a client that expects it in `subject`.

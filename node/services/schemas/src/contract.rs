@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use kontiki_base::Error;
 use kontiki_formats::JsonValue;
-use kontiki_shards::Error;
 use kontiki_state::catalog::schemas::{self as stored, Config, METADATA_BYTES_MAX, Registry};
 use serde_json::{Map, Value};
 

@@ -5,7 +5,8 @@
 
 use std::sync::Arc;
 
-use kontiki_shards::{Code, Error, Kind, boxed};
+use kontiki_base::{Code, Error, Kind};
+use kontiki_shards::boxed;
 
 use crate::Schemas;
 

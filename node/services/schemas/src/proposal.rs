@@ -3,7 +3,8 @@
 //! The catalog refuses the duplicate of an applied command like any other outdated one. After a
 //! refusal the caller decides again from the current state, where it may find its own change.
 
-use kontiki_shards::{Code, Error, Kind, Node, RetryPolicy};
+use kontiki_base::{Code, Error, Kind};
+use kontiki_shards::{Node, RetryPolicy};
 use kontiki_state::catalog::schemas::{Change, SchemaCommand};
 use kontiki_state::catalog::{Catalog, CatalogVersion, Command, Reply};
 use tokio::time::Instant;

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use kontiki_shards::{Error, NameFilter, boxed};
+use kontiki_base::{Error, NameFilter};
+use kontiki_shards::boxed;
 use kontiki_state::catalog::schemas::{
     self as stored, Configs, Converter, Guid, Registry, Selector, check_subject,
 };

@@ -3,10 +3,10 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use kontiki_base::{Error, NameFilter};
 use kontiki_formats::convert::DEFAULT_VERSION;
 use kontiki_formats::frame::{self, HeaderId};
 use kontiki_formats::{BatchBudget, Format, JsonForm, JsonValue, Schema};
-use kontiki_shards::{Error, NameFilter};
 use kontiki_state::catalog::Topic;
 use serde_json::Value;
 

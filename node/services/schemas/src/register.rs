@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use kontiki_base::{Code, Error, Kind};
 use kontiki_formats::Schema;
-use kontiki_shards::{Code, Error, Kind, boxed};
+use kontiki_shards::boxed;
 use kontiki_state::catalog::schemas::{
     self as stored, Admission, Change, Config, Mode, NewVersion, Selector, check_subject,
 };

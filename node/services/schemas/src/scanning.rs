@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use kontiki_base::NameFilter;
+use kontiki_base::filters::YIELD_STEPS;
+use kontiki_base::validator::{Decoded, Decoder, Headers, Undecodable};
 use kontiki_formats::frame::{self, KEY_HEADER, VALUE_HEADER};
-use kontiki_shards::NameFilter;
-use kontiki_shards::filters::YIELD_STEPS;
-use kontiki_shards::validator::{Decoded, Decoder, Headers, Undecodable};
 
 use crate::Schemas;
 use crate::reading::{ReadFailure, StoredValue, ValueReader};

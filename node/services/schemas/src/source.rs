@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use kontiki_base::Error;
 use kontiki_formats::Schema;
-use kontiki_shards::Error;
 use kontiki_state::catalog::Catalog;
 use kontiki_state::catalog::schemas::Guid;
 

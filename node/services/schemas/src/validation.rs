@@ -15,13 +15,13 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
+use kontiki_base::validator::{
+    BatchValidator, Decoder, EXEMPT_HEADER, HeaderRef, Mismatch, Validator,
+};
+use kontiki_base::{Code, Error, Kind, NameFilter};
 use kontiki_formats::convert::DEFAULT_VERSION;
 use kontiki_formats::frame::{self, HeaderId, VALUE_HEADER, VERSION_HEADER};
 use kontiki_formats::{BatchBudget, Format, JsonValue, Schema, Violation};
-use kontiki_shards::validator::{
-    BatchValidator, Decoder, EXEMPT_HEADER, HeaderRef, Mismatch, Validator,
-};
-use kontiki_shards::{Code, Error, Kind, NameFilter};
 use kontiki_state::catalog::schemas::Guid;
 
 use crate::identity::{declared_label, identify};

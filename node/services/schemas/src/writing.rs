@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use kontiki_base::{Code, Error, Kind};
 use kontiki_formats::Format;
-use kontiki_shards::{Code, Error, Kind, boxed};
+use kontiki_shards::boxed;
 
 use crate::Schemas;
 

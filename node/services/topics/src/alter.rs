@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use kontiki_shards::{Code, Error, Kind, RetryPolicy, boxed};
+use kontiki_base::{Code, Error, Kind};
+use kontiki_shards::{RetryPolicy, boxed};
 use kontiki_state::catalog::{AlterTopic, Command, Reply, Topic};
 use kontiki_state::partition;
 use kontiki_state::queue::QueueSettings;

@@ -1,6 +1,7 @@
 //! Creates topics and adds partitions: first in the catalog, then on the shards.
 
-use kontiki_shards::{Code, Error, Kind, RetryOutcome, RetryPolicy, boxed};
+use kontiki_base::{Code, Error, Kind};
+use kontiki_shards::{RetryOutcome, RetryPolicy, boxed};
 use kontiki_state::catalog::{
     Command, CreateTopic, PartitionPlacement, Reply, RequestId, Topic, validate_new,
 };

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use futures_util::stream::{StreamExt as _, iter};
-use kontiki_shards::{Code, Error, RetryOutcome, RetryPolicy, boxed};
+use kontiki_base::{Code, Error};
+use kontiki_shards::{RetryOutcome, RetryPolicy, boxed};
 use kontiki_state::Rejection;
 use kontiki_state::catalog::{Command, PartitionPlacement, Reply, Topic};
 use kontiki_storage::id::TopicId;

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use futures_util::stream::{StreamExt as _, iter};
-use kontiki_shards::{Error, boxed};
+use kontiki_base::Error;
+use kontiki_shards::boxed;
 use kontiki_state::catalog::PartitionPlacement;
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::time::Instant;

@@ -167,7 +167,7 @@ impl Drains {
         shard: &Shard,
         partition: PartitionId,
         messages: u64,
-    ) -> Result<(), kontiki_shards::Error> {
+    ) -> Result<(), kontiki_base::Error> {
         let name = node
             .catalog
             .read(|catalog| Some(catalog.topic(catalog.partition(partition)?.topic)?.name.clone()));

@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use kontiki_shards::{Code, Error, Kind};
+use kontiki_base::{Code, Error, Kind};
 use kontiki_state::Rejection;
 use kontiki_state::catalog::Topic;
 use kontiki_storage::id::{PartitionId, TopicId};

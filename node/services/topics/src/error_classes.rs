@@ -1,7 +1,7 @@
 //! Parses and formats a queue's retry policy per error class. For example, the setting
 //! `backoff.class.timeout` can be `base=1000,factor=2,max=60000`, `reject` or `no-retry`.
 
-use kontiki_shards::Error;
+use kontiki_base::Error;
 use kontiki_state::queue::{Backoff, QueueSettings, Retry};
 use kontiki_state::settings::{
     Unit, parse_integer, parse_share, parse_thousandths, show_thousandths,

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use kontiki_base::{Error, Kind};
 use kontiki_shards::leader_read::{ReadContext, ReadOutput};
 use kontiki_shards::wire::{Response, call};
-use kontiki_shards::{Error, Kind, Node, boxed};
+use kontiki_shards::{Node, boxed};
 use kontiki_state::catalog::{Catalog, Command, Topic};
 use kontiki_state::grace::{self, Grace, GraceChange, Limit, PERIOD_MS};
 use kontiki_storage::id::{PartitionId, ShardId};

@@ -44,8 +44,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::stream::{StreamExt as _, TryStreamExt as _, iter};
+use kontiki_base::{Code, Error, Kind, Tasks};
+use kontiki_shards::Node;
 use kontiki_shards::leader_read::{ReadContext, ReadOutput};
-use kontiki_shards::{Code, Error, Kind, Node, Tasks};
 use kontiki_state::catalog::{PartitionPlacement, Topic};
 use kontiki_state::partition;
 use kontiki_state::queue::QueueSettings;

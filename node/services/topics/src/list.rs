@@ -3,8 +3,8 @@
 use kontiki_proto::v1::list_topics_response::Topic as TopicSummary;
 use kontiki_state::catalog::{Catalog, Topic};
 
-use kontiki_shards::options::bounds;
-use kontiki_shards::{Error, NameFilter};
+use kontiki_base::options::bounds;
+use kontiki_base::{Error, NameFilter};
 
 use crate::Topics;
 

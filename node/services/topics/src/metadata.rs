@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use kontiki_state::catalog::{Catalog, NodeSpec, NodeState, PartitionPlacement, Topic};
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId, TopicId};
 
-use kontiki_shards::{Code, Error, Kind};
+use kontiki_base::{Code, Error, Kind};
 
 use crate::{TopicVisibility, Topics};
 

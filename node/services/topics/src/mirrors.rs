@@ -1,6 +1,7 @@
 //! Creates, updates and promotes mirrors: topics that copy those of a Kafka cluster.
 
-use kontiki_shards::{Code, Error, Kind, NameFilter, boxed};
+use kontiki_base::{Code, Error, Kind, NameFilter};
+use kontiki_shards::boxed;
 use kontiki_state::Rejection;
 use kontiki_state::catalog::{AlterTopic, Topic};
 use kontiki_state::grace::Grace;

@@ -14,7 +14,7 @@ mod plan;
 mod source;
 mod step;
 
-use kontiki_shards::Error;
+use kontiki_base::Error;
 use kontiki_shards::leader_read::{ReadContext, ReadOutput};
 use kontiki_shards::wire::Response;
 use kontiki_state::partition::moves::Stage;

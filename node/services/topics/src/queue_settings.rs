@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use kontiki_shards::Error;
+use kontiki_base::Error;
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::queue::{Backoff, QueueSettings};
 use kontiki_state::settings::{Description, Settings, Values};

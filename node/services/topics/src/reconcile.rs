@@ -18,7 +18,8 @@ use kontiki_state::settings::Settings;
 use kontiki_storage::id::{PartitionId, ShardId, TopicId};
 use tokio::time::Instant;
 
-use kontiki_shards::{Error, Kind, Node, boxed, check_corruption, is_ready_leader};
+use kontiki_base::{Error, Kind};
+use kontiki_shards::{Node, boxed, check_corruption, is_ready_leader};
 
 use crate::drain::{self, DrainStep, Drains};
 use crate::{CONCURRENT_PROPOSALS, cleanup, has_settings};

@@ -1,6 +1,7 @@
 //! Delays the automatic creation of a topic after its creation with settings was refused.
 
-use kontiki_shards::{Code, Error, Kind, RetryPolicy, boxed};
+use kontiki_base::{Code, Error, Kind};
+use kontiki_shards::{RetryPolicy, boxed};
 use kontiki_state::catalog::{Command, validate_new};
 
 use crate::Topics;

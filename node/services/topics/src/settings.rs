@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use kontiki_shards::Error;
-use kontiki_shards::options::bounds;
+use kontiki_base::Error;
+use kontiki_base::options::bounds;
 use kontiki_state::catalog::FeatureLevel;
 pub use kontiki_state::settings::{
     Description, KafkaConfigs, MESSAGE_BYTES_MAX_MAX, MESSAGE_BYTES_MAX_MIN, Values,

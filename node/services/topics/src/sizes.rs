@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use kontiki_base::{Error, NameFilter};
 use kontiki_shards::leader_read::{ReadContext, ReadOutput};
 use kontiki_shards::wire::{Response, Size, call};
-use kontiki_shards::{Error, NameFilter, Node, boxed, check_corruption};
+use kontiki_shards::{Node, boxed, check_corruption};
 use kontiki_state::catalog::{PartitionPlacement, Topic};
 use kontiki_state::partition::{PartitionState, read};
 use kontiki_storage::id::{PartitionId, ShardId};

@@ -22,9 +22,10 @@ mod wire;
 
 use std::sync::Arc;
 
+use kontiki_base::{Backoff, Error};
 use kontiki_events::event::STREAM_BYTES_MAX;
 use kontiki_proto::v1::{FindMessageRequest, FindMessageResponse};
-use kontiki_shards::{Backoff, Error, Node, boxed};
+use kontiki_shards::{Node, boxed};
 use tokio::sync::Semaphore;
 
 use self::limits::{ID_BYTES_MAX, SEARCHES_MAX};

@@ -3,10 +3,10 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use kontiki_base::{Code, Error, Kind};
 use kontiki_events::{DEFAULT_STORE, store_name};
 use kontiki_proto::v1::{FindMessageRequest, RecordReader, TrackedRecord};
 use kontiki_queues::messages::receipt::Ids;
-use kontiki_shards::{Code, Error, Kind};
 use kontiki_state::catalog::{Catalog, PartitionPlacement, Topic};
 use kontiki_storage::id::{PartitionId, ShardId, SubscriptionId};
 

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 
 use futures_util::{StreamExt as _, stream};
+use kontiki_base::{Error, NameFilter};
 use kontiki_shards::wire::{PeerRequest, Request, Response};
-use kontiki_shards::{Error, NameFilter, Node, Routing};
+use kontiki_shards::{Node, Routing};
 use kontiki_storage::id::ShardId;
 use tokio::time::Instant;
 

@@ -5,7 +5,7 @@ mod readers;
 mod records;
 mod snapshot;
 
-use kontiki_shards::Error;
+use kontiki_base::Error;
 use kontiki_shards::leader_read::{ReadContext, ReadOutput};
 use kontiki_shards::wire::{self, Response};
 

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kontiki_shards::options::bounds;
-use kontiki_shards::{Error, NameFilter, boxed};
+use kontiki_base::options::bounds;
+use kontiki_base::{Error, NameFilter};
+use kontiki_shards::boxed;
 use kontiki_state::group::TopicPartition;
 use kontiki_state::rejection::TransactionRejection;
 use kontiki_state::transaction::{Decider, KeyState, Origin, Transaction};

@@ -3,9 +3,9 @@
 //! The store's shard coordinates. Once all other writes are staged, the store's leader checks the
 //! append's conditions, and one command stores the events and the decision. No stream is locked.
 
+use kontiki_base::{Code, Error};
 use kontiki_events::request::{AppendOutcome, Appended};
 use kontiki_events::{UnitAppend, conflict_error};
-use kontiki_shards::{Code, Error};
 use kontiki_state::transaction::Decider;
 
 use crate::propose::{definite, with_grace};

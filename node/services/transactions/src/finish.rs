@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
-use kontiki_shards::{Code, Error, Kind};
+use kontiki_base::{Code, Error, Kind};
 use kontiki_state::queue::ConsumerWakeup;
 use kontiki_state::transaction::{
     Origin, Participant, Phase, Step, StepReply, Transaction, UnitRef, WriteResult,

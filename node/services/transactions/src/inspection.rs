@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use kontiki_shards::{Error, NameFilter, boxed};
+use kontiki_base::{Error, NameFilter};
+use kontiki_shards::boxed;
 use kontiki_state::catalog::Catalog;
 use kontiki_state::transaction::{Target, Transaction};
 use kontiki_storage::id::ShardId;

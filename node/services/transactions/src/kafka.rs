@@ -6,9 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
+use kontiki_base::{Code, Error, Kind};
 use kontiki_groups::coordinator::Committer;
 use kontiki_groups::offsets::{Offset, ValidatedOffsets};
-use kontiki_shards::{Code, Error, Kind, PartitionLocation, boxed};
+use kontiki_shards::{PartitionLocation, boxed};
 use kontiki_state::Rejection;
 use kontiki_state::group::{Expected, StageOffsets, TopicPartition};
 use kontiki_state::partition::ProducerEpoch;

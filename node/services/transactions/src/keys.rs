@@ -1,6 +1,6 @@
 //! Idempotency keys: validates them, and recognizes the repeat of a committed unit of work.
 
-use kontiki_shards::{Code, Error, Kind};
+use kontiki_base::{Code, Error, Kind};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::rejection::TransactionRejection;
 use kontiki_state::transaction::{KeyClaim, KeyRow, KeyState};

@@ -40,11 +40,12 @@ pub mod unit;
 
 use std::sync::Arc;
 
+use kontiki_base::{Code, Error, Kind, Tasks};
 use kontiki_events::Events;
 use kontiki_groups::Groups;
 use kontiki_log::Log;
 use kontiki_queues::Queues;
-use kontiki_shards::{Code, Error, Kind, Node, Tasks};
+use kontiki_shards::Node;
 use kontiki_state::catalog::Cluster;
 use kontiki_state::group;
 pub use kontiki_state::transaction::{Decision, ProducerIdentity, State, TransactionId};

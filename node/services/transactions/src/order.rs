@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, try_join_all};
-use kontiki_shards::{Code, Error};
+use kontiki_base::{Code, Error};
 use kontiki_state::queue::ConsumerWakeup;
 use kontiki_state::transaction::{Reply, Step, StepReply, Target, UnitRef, read};
 use kontiki_storage::id::{PartitionId, ShardId};

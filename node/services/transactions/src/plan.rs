@@ -20,9 +20,10 @@ mod subject;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kontiki_base::{Code, Error, Kind, Share};
 use kontiki_events::UnitAppend;
 use kontiki_queues::staging::unknown_queue;
-use kontiki_shards::{Code, Error, Kind, PartitionLocation, Share};
+use kontiki_shards::PartitionLocation;
 use kontiki_state::partition::BatchHeader;
 use kontiki_state::queue::Action;
 use kontiki_state::transaction::Write;

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use kontiki_shards::{Admission, Code, Error, Kind, ProposeOptions, Retries};
+use kontiki_base::{Code, Error, Kind};
+use kontiki_shards::{Admission, ProposeOptions, Retries};
 use kontiki_state::Rejection;
 use kontiki_state::queue::ConsumerWakeup;
 use kontiki_state::rejection::TransactionRejection;

@@ -7,7 +7,7 @@
 use std::mem::take;
 
 use futures_util::future::{Either, join, select, try_join_all};
-use kontiki_shards::{Code, Error, Kind};
+use kontiki_base::{Code, Error, Kind};
 use kontiki_state::Rejection;
 use kontiki_state::rejection::TransactionRejection;
 use kontiki_state::transaction::{

@@ -3,9 +3,10 @@
 
 use std::collections::BTreeSet;
 
+use kontiki_base::Error;
 use kontiki_shards::leader_read::{ReadContext, ReadOutput, StorageResult};
+use kontiki_shards::peer_requests;
 use kontiki_shards::wire::{PeerRequest, Request, Response, decode, encode};
-use kontiki_shards::{Error, peer_requests};
 use kontiki_state::transaction::{KeyRow, ProducerRow, Target, Transaction, UnitRef, read};
 use kontiki_storage::View;
 use kontiki_storage::id::{PartitionId, ShardId};

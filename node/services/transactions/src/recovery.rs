@@ -10,9 +10,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use kontiki_base::Tasks;
 use kontiki_raft::Shard;
 use kontiki_shards::leader_read::StorageResult;
-use kontiki_shards::{Node, Tasks, check_corruption};
+use kontiki_shards::{Node, check_corruption};
 use kontiki_state::accounting;
 use kontiki_state::transaction::{Step, Totals, read};
 use kontiki_storage::id::ShardId;

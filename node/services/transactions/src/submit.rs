@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kontiki_base::{Code, Error, Kind};
 use kontiki_events::UnitAppend;
-use kontiki_shards::{Code, Error, Kind, boxed};
+use kontiki_shards::boxed;
 use kontiki_state::transaction::KeyClaim;
 use kontiki_storage::id::ShardId;
 use tokio::time::Instant;

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use kontiki_shards::{Error, spawn_for_request, task_output};
+use kontiki_base::{Error, spawn_for_request, task_output};
 use tokio::sync::Semaphore;
 
 /// Maximum number of such tasks on a node.

@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kontiki_base::Error;
+use kontiki_base::batch::STORED_LIMITS;
+use kontiki_base::memory::Share;
 use kontiki_records::Decompressor;
 use kontiki_state::partition::read::Batch;
 use kontiki_storage::payload::{PayloadLocation, PayloadRef};
 use tokio::time::Instant;
 
 use super::{ReadContext, StorageResult};
-use crate::batch::STORED_LIMITS;
 use crate::batch_cache::{Key, OpenBatch};
-use crate::error::Error;
-use crate::memory::Share;
 
 /// Limits on the payloads that are loaded at once. The first may be larger.
 const BYTES_MAX: u32 = 4 << 20;

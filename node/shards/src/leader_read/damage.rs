@@ -2,6 +2,8 @@
 //! payload leaves its replica in service.
 
 use bytes::Bytes;
+use kontiki_base::batch::STORED_LIMITS;
+use kontiki_base::{Code, Error, Kind};
 use kontiki_raft::{DamagedBatch, RepairError};
 use kontiki_records::{Batch, BatchBuilder, Compression, Header};
 use kontiki_storage::id::{Offset, PartitionId};
@@ -10,8 +12,6 @@ use kontiki_storage::row::BatchRow;
 use tokio::time::{Instant, timeout_at};
 
 use super::{ReadAhead, ReadContext};
-use crate::batch::STORED_LIMITS;
-use crate::error::{Code, Error, Kind};
 
 /// The retry delay suggested to a client while a batch is not repaired.
 const REPAIR_RETRY_MS: u32 = 500;

@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
+use kontiki_base::{Error, spawn_for_request, task_output};
 use kontiki_state::Rejection;
 use kontiki_state::mutant::{self, Mutant};
 use kontiki_state::partition::{Append, Command};
@@ -20,7 +21,7 @@ use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use crate::{Error, Node, ProposalFuture, ProposeOptions, spawn_for_request, task_output};
+use crate::{Node, ProposalFuture, ProposeOptions};
 
 /// The number of locks that the partitions are spread over.
 const STRIPES: usize = 16;

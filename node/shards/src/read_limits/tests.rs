@@ -1,7 +1,8 @@
 //! Tests of the accounting of read memory and waiting reads.
 
+use kontiki_base::options::MemoryOptions;
+
 use super::*;
-use crate::options::MemoryOptions;
 
 fn limits(response_bytes_max: usize, waiting_max: usize) -> ReadLimits {
     let options = FetchOptions { response_bytes_max, waiting_max, ..FetchOptions::default() };
@@ -32,7 +33,7 @@ fn waiting_reads_are_limited() {
     let first = limits.wait_permit().expect("below the limit");
     let _second = limits.wait_permit().expect("at the limit");
     let error = limits.wait_permit().expect_err("over the limit");
-    assert_eq!(error.kind, crate::error::Kind::Throttled);
+    assert_eq!(error.kind, kontiki_base::Kind::Throttled);
     assert_eq!(limits.gauge.get(), 2);
     drop(first);
     assert!(limits.wait_permit().is_ok());

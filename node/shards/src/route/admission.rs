@@ -1,19 +1,18 @@
 //! Keeps the backlog of an overloaded shard on the nodes that received it.
 //!
-//! A pipeline sends only the writes that fit into its [`WriteWindow`](crate::WriteWindow), and
-//! holds the others. They have no envelope yet, so settlements can overtake them, and dropping one
-//! leaves no gap in the order. Gateways stop reading writes while the node is congested.
+//! A pipeline sends only the writes that fit into its [`WriteWindow`](kontiki_base::WriteWindow),
+//! and holds the others. They have no envelope yet, so settlements can overtake them, and dropping
+//! one leaves no gap in the order. Gateways stop reading writes while the node is congested.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use kontiki_base::{Budget, Error, Share};
 use kontiki_storage::id::ShardId;
 use tokio::time::Instant;
 
 use super::{ProposeOptions, Request, Router};
-use crate::budget::{Budget, Share};
-use crate::error::Error;
 
 /// Bridges the moments in which a congested shard has room.
 const CONGESTION_MS: u64 = 5_000;

@@ -8,6 +8,8 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
+use kontiki_base::Error;
+use kontiki_base::options::RouteOptions;
 use kontiki_raft::Dialer;
 use kontiki_storage::id::NodeId;
 use prometheus_client::metrics::counter::Counter;
@@ -16,8 +18,6 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use tonic::transport::Channel;
 
-use crate::error::Error;
-use crate::options::RouteOptions;
 use crate::wire::Request;
 
 /// Kinds of reads that are forwarded to other nodes. Each kind has its own connections and its own

@@ -7,13 +7,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use kontiki_base::{Code, Error};
 use kontiki_proto::node::StatusRequest;
 use kontiki_raft::{Role, Shard};
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 use tokio::sync::watch;
 
 use super::Router;
-use crate::error::{Code, Error};
 
 /// The polling interval for leader changes if there is no local replica to watch.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -11,6 +11,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures_util::task::AtomicWaker;
+use kontiki_base::Budget;
 use kontiki_proto::node::{ProposeRequest, ProposeResponse, propose_request};
 use kontiki_raft::CommitTime;
 use kontiki_raft::batching::wake_after_batch;
@@ -24,7 +25,6 @@ use super::Router;
 use super::connections::Connection;
 use super::pipeline::Pipeline;
 use super::window::{Proposal, Window};
-use crate::budget::Budget;
 
 /// The number of connections to one node over which the shards are spread. Streams on the same
 /// connection take turns, but wait for each other's bytes in the socket.

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
+use kontiki_base::Error;
 use kontiki_proto::node::ProposeRequest;
 use kontiki_raft::{CommitTime, Expiry, Sequence, Shard, Timing};
 use kontiki_state::partition;
@@ -22,7 +23,6 @@ use super::link::Link;
 use super::proposal::ProposalHandle;
 use super::window::{Proposal, Window};
 use super::{Admission, ProposalFuture, ProposeOptions, Request, Retries, Router, Routing};
-use crate::error::Error;
 
 /// The interval at which the task checks deadlines and the connection, and ends if it is idle.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);

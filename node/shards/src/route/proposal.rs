@@ -6,11 +6,11 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use futures_util::FutureExt as _;
+use kontiki_base::Error;
 use tokio::sync::oneshot;
 
 use super::pipeline::Pipeline;
 use super::{Admission, Router};
-use crate::error::Error;
 
 /// A pending proposal. Resolves to the encoded reply. The command may be applied even if this is
 /// dropped.

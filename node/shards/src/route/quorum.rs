@@ -5,18 +5,17 @@
 //! definite error, instead of leaving their commands in a log that cannot commit them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use kontiki_base::{Error, QuorumShortfall};
 use kontiki_state::catalog::{NodeState, Placement};
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::Router;
-use crate::error::Error;
 
 /// The interval between reachability checks.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -47,67 +46,6 @@ struct MissingQuorum {
     /// Whether requests fail at once, because the shard has halted or this node is isolated.
     is_refused: bool,
     shortfall: QuorumShortfall,
-}
-
-/// The reachable, unreachable and halted voters of a shard that has no quorum.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct QuorumShortfall {
-    shard: ShardId,
-    reachable: Vec<NodeId>,
-    unreachable: Vec<NodeId>,
-    halted: Vec<NodeId>,
-}
-
-impl QuorumShortfall {
-    /// Splits a shard's voters into reachable, unreachable and halted ones; `None` if a majority is
-    /// reachable.
-    fn of(
-        shard: ShardId,
-        voters: &[ReplicaId],
-        unreachable: &BTreeSet<NodeId>,
-        halted: &Halted,
-    ) -> Option<Self> {
-        let mut of =
-            Self { shard, reachable: Vec::new(), unreachable: Vec::new(), halted: Vec::new() };
-        for voter in voters {
-            if halted.contains(&(shard, *voter)) {
-                of.halted.push(voter.node());
-            } else if unreachable.contains(&voter.node()) {
-                of.unreachable.push(voter.node());
-            } else {
-                of.reachable.push(voter.node());
-            }
-        }
-        (!voters.is_empty() && of.reachable.len() * 2 <= voters.len()).then_some(of)
-    }
-
-    /// Whether the halted replicas alone prevent a quorum, so that waiting cannot help.
-    pub(crate) fn is_halted(&self) -> bool {
-        self.halted.len() >= self.reachable.len() + self.unreachable.len()
-    }
-}
-
-impl fmt::Display for QuorumShortfall {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { shard, reachable, unreachable, halted } = self;
-        let list = |nodes: &[NodeId]| {
-            nodes.iter().map(|node| format!("node {node}")).collect::<Vec<_>>().join(" and ")
-        };
-        if self.is_halted() {
-            let nodes = list(halted);
-            return write!(f, "shard {shard} has halted on {nodes}, because of a bug in Kontiki");
-        }
-        let all = reachable.len() + unreachable.len() + halted.len();
-        let needed = all / 2 + 1;
-        write!(
-            f,
-            "shard {shard} has no quorum: {} of its {all} nodes reachable, {needed} needed; no \
-             response from {}",
-            reachable.len(),
-            list(unreachable)
-        )?;
-        if halted.is_empty() { Ok(()) } else { write!(f, "; halted on {}", list(halted)) }
-    }
 }
 
 /// Returns the shards that lack a quorum without the `unreachable` nodes and the `halted` replicas.
@@ -289,10 +227,10 @@ impl Router {
 
 #[cfg(test)]
 mod tests {
+    use kontiki_base::Code;
     use kontiki_state::catalog::PlacementVersion;
 
     use super::*;
-    use crate::error::Code;
 
     fn shortfall(voters: &[u32], unreachable: &[u32]) -> Option<QuorumShortfall> {
         with_halted(voters, unreachable, &[])

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use kontiki_base::{Code, Error, Kind};
 use kontiki_proto::node::{ReadRequest, ReadResponse};
 use kontiki_raft::Shard;
 use kontiki_state::catalog::FeatureLevel;
@@ -14,7 +15,6 @@ use tonic::Status;
 
 use super::connections::Traffic;
 use super::{ProposeOptions, Retries, Router, Routing};
-use crate::error::{Code, Error, Kind};
 use crate::read::ReadOutput;
 use crate::wire::{Request, Response};
 

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
+use kontiki_base::{Error, Kind, Share, WriteSlot, WriteWindow};
 use kontiki_raft::OVERLOAD_BYTES_MIN;
 use kontiki_state::shard::Envelope;
 use kontiki_storage::id::ShardId;
@@ -16,9 +17,6 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::{Admission, Request, Retries};
-use crate::budget::Share;
-use crate::error::{Error, Kind};
-use crate::write_window::{WriteSlot, WriteWindow};
 
 /// As much as Raft proposes without waiting for a commit.
 const INITIAL_BYTES: usize = 4 << 20;

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, Fuse, Stream, StreamExt as _};
+use kontiki_base::{Code, Error, Kind};
 use kontiki_proto::node::{Failure, ProposeRequest, ProposeResponse, propose_request};
 use kontiki_raft::batching::batch;
 use kontiki_raft::{Expiry, ProposeError, Sequence, Timing};
@@ -23,7 +24,6 @@ use tokio::time::{Instant, timeout};
 use tonic::{Status, Streaming};
 
 use crate::boxed;
-use crate::error::{Code, Error, Kind};
 use crate::node::Node;
 
 /// The shard and the round of a proposal.

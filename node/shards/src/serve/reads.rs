@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, BoxStream};
+use kontiki_base::Error;
 use kontiki_proto::node::{
     ConsumeRequest, ConsumeResponse, Credit, Failure, ReadRequest, ReadResponse,
 };
@@ -16,7 +17,6 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tonic::{Status, Streaming};
 
-use crate::error::Error;
 use crate::node::Node;
 use crate::outbox::{self, Flow, Outbox, RECEIPT_ID, is_covered, payload_bytes};
 use crate::read::ReadOutput;

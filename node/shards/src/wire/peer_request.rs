@@ -1,7 +1,8 @@
 //! Pairs a request to a shard's leader with its response type.
 
+use kontiki_base::Error;
+
 use super::{Request, Response};
-use crate::error::Error;
 
 /// A request that names its response type. See [`peer_requests!`](crate::peer_requests).
 pub trait PeerRequest<Message = Request> {
@@ -41,10 +42,12 @@ macro_rules! peer_requests {
             }
 
             #[allow(irrefutable_let_patterns)]
-            fn parse(response: $crate::wire::Response) -> Result<Self::Response, $crate::Error> {
+            fn parse(
+                response: $crate::wire::Response,
+            ) -> Result<Self::Response, kontiki_base::Error> {
                 let detail = concat!("unexpected response to the request ", stringify!($name));
-                let $outer = response else { return Err($crate::Error::internal(detail)) };
-                let $inner = $unpacked else { return Err($crate::Error::internal(detail)) };
+                let $outer = response else { return Err(kontiki_base::Error::internal(detail)) };
+                let $inner = $unpacked else { return Err(kontiki_base::Error::internal(detail)) };
                 Ok($content)
             }
         }

@@ -1,7 +1,8 @@
 //! Decides, describes and lists transactions, idempotency keys and transactional ids.
 
 use kontiki_access::{Kind, Right};
-use kontiki_shards::{Error, Kind as ErrorKind, boxed};
+use kontiki_base::{Error, Kind as ErrorKind};
+use kontiki_shards::boxed;
 use kontiki_transactions::admin::{
     KeyInfo, ListTransactions, TransactionInfo, TransactionalIdInfo,
 };

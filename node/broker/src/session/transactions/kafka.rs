@@ -1,9 +1,10 @@
 //! The requests of Kafka's transactional producers, which need the same permissions as in Kafka.
 
 use kontiki_access::{Kind, Right};
+use kontiki_base::Error;
 use kontiki_groups::coordinator::Committer;
 use kontiki_groups::offsets::Offset;
-use kontiki_shards::{Error, boxed};
+use kontiki_shards::boxed;
 use kontiki_storage::id::NodeId;
 use kontiki_transactions::{Decision, ProducerIdentity};
 

@@ -2,7 +2,7 @@
 //! the checks of the same request outside a unit.
 
 use kontiki_access::{Kind, Principal, Right};
-use kontiki_shards::Error;
+use kontiki_base::Error;
 use kontiki_transactions::unit::{Unit, UnitOutcome, UnitWrite};
 
 use crate::counters::Verb;

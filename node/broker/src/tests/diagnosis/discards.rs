@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kontiki_shards::discards::RECENT;
+use kontiki_base::discards::RECENT;
 use kontiki_state::catalog::sns;
 use kontiki_state::settings::Overrides;
 use tokio::time::sleep;

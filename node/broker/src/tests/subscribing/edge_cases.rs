@@ -15,8 +15,9 @@ use super::{
 };
 use crate::Routing;
 use crate::produce::{self, Acks, Data, PartitionRecords, RecordSet};
+use kontiki_base::batch;
+use kontiki_shards::ProposeOptions;
 use kontiki_shards::wire::{Select, SelectPart, SelectedPart, call};
-use kontiki_shards::{ProposeOptions, batch};
 
 /// While a node rebuilds a corrupt copy of the catalog, existing topics and subscriptions are
 /// missing from it. Open subscriptions must survive that.

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use kontiki_base::validator::EXEMPT_HEADER;
 use kontiki_records::{BatchBuilder, Compression, Header, Limits};
-use kontiki_shards::validator::EXEMPT_HEADER;
 
 use super::*;
 use crate::events::event::NewEvent;

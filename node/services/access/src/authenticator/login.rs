@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, Weak};
 use std::time::Duration;
 
-use kontiki_shards::Error;
+use kontiki_base::Error;
 use kontiki_state::catalog::access::{ADMINISTRATOR, Password, Quota};
 
 use super::{Authenticator, CACHE_ENTRIES_MAX, not_authenticated};

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use kontiki_shards::Error;
+use kontiki_base::Error;
 
 use super::{Authenticator, not_authenticated};
 use crate::client::Client;

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use kontiki_shards::{Code, Error, Kind};
+use kontiki_base::{Code, Error, Kind};
 use tokio::task::spawn_blocking;
 
 use super::{Authenticator, Login, not_authenticated};

@@ -9,11 +9,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use kontiki_base::{Backoff, Code, Error, Kind};
 use kontiki_proto::node::{
     Failure, HoldShardsRequest, HoldShardsResponse, KeepCopiesRequest, KeepCopiesResponse,
     ReleaseShardsRequest, ReleaseShardsResponse,
 };
-use kontiki_shards::{Backoff, Code, Error, Kind, boxed};
+use kontiki_shards::boxed;
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::restore::BackupId;
 use kontiki_state::switch::Fence;

@@ -5,8 +5,9 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use kontiki_base::{Code, Error, Kind};
 use kontiki_raft::{HeldShard, HoldError, ShardCopy};
-use kontiki_shards::{Code, Error, Kind, Node};
+use kontiki_shards::Node;
 use kontiki_state::restore::BackupId;
 use kontiki_storage::id::ShardId;
 use tokio::time::Instant;

@@ -1,7 +1,8 @@
 //! Chooses the [grace period](kontiki_state::grace) and the other terms of a restore's last step.
 
 use futures_util::future::try_join_all;
-use kontiki_shards::{Error, boxed};
+use kontiki_base::Error;
+use kontiki_shards::boxed;
 use kontiki_state::catalog::{Catalog, Command};
 use kontiki_state::era::Era;
 use kontiki_state::grace::GraceChange;

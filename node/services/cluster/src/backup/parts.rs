@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kontiki_base::Error;
 use kontiki_raft::{ShardCopy, checksum};
 use kontiki_shards::leader_read::ReadContext;
-use kontiki_shards::{Error, Node, check_corruption};
+use kontiki_shards::{Node, check_corruption};
 use kontiki_state::catalog::backup::export_row;
 use kontiki_storage::engine::KeyRange;
 use kontiki_storage::id::ShardId;

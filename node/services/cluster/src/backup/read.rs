@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kontiki_base::Error;
 use kontiki_proto::node::peer_client::PeerClient;
 use kontiki_proto::node::snapshot_part::Row;
 use kontiki_proto::node::{CopyPart, Failure, KnownRange, ReadCopyRequest};
 use kontiki_raft::PeerChannel;
-use kontiki_shards::{Error, boxed};
+use kontiki_shards::boxed;
 use kontiki_state::restore::BackupId;
 use kontiki_storage::id::{NodeId, ShardId};
 use tokio::sync::mpsc;
@@ -74,7 +75,7 @@ impl Backups {
         let mut stream = response.into_inner();
         let (sender, parts) = mpsc::channel(READ_AHEAD);
         let raft = self.node.raft.clone();
-        kontiki_shards::spawn_for_request(async move {
+        kontiki_base::spawn_for_request(async move {
             loop {
                 let part = match stream.message().await {
                     Ok(Some(CopyPart { failure: None, rows, crc, last, digest, unchanged })) => {
@@ -106,7 +107,7 @@ impl Backups {
         let (sender, parts) = mpsc::channel(READ_AHEAD);
         let sender =
             PartSender { node: Arc::clone(&self.node), shard, copy, secrets, parts: sender };
-        kontiki_shards::spawn_for_request(sender.run(after, known));
+        kontiki_base::spawn_for_request(sender.run(after, known));
         Ok(parts)
     }
 

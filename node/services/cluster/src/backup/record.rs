@@ -1,6 +1,7 @@
 //! Records in the catalog that a client has stored a backup completely.
 
-use kontiki_shards::{Error, boxed};
+use kontiki_base::Error;
+use kontiki_shards::boxed;
 use kontiki_state::catalog::Command;
 
 use crate::backup::Backups;

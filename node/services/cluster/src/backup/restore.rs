@@ -7,9 +7,10 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use futures_util::future::{join, try_join_all};
+use kontiki_base::{Code, Error, Kind};
 use kontiki_proto::node::snapshot_part::Row;
 use kontiki_raft::checksum;
-use kontiki_shards::{Code, Error, Kind, boxed};
+use kontiki_shards::boxed;
 use kontiki_state::Rejection;
 use kontiki_state::catalog::access::can_have_password;
 use kontiki_state::catalog::{AlterUser, Catalog, Command, FeatureLevel, Origin, Topic};

@@ -7,8 +7,9 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
+use kontiki_base::Error;
 use kontiki_proto::node::snapshot_part::Row;
-use kontiki_shards::{Error, boxed};
+use kontiki_shards::boxed;
 use kontiki_state::Rejection;
 use kontiki_state::catalog::{FeatureLevel, SHARDS_MAX};
 use kontiki_state::restore::{BackupId, Progress, RestoreCommand, RestoreStatus, Standby};

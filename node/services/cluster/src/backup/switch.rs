@@ -2,7 +2,8 @@
 //! the two clusters have no connection to each other.
 
 use futures_util::future::try_join_all;
-use kontiki_shards::{Error, ProposeOptions, Retries, boxed};
+use kontiki_base::Error;
+use kontiki_shards::{ProposeOptions, Retries, boxed};
 use kontiki_state::Rejection;
 use kontiki_state::catalog::Catalog;
 use kontiki_state::shard::Command;

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kontiki_base::{Code, Error, Kind, spawn_for_request};
 use kontiki_raft::Shard;
-use kontiki_shards::{Code, Error, Kind, Node, boxed, spawn_for_request};
+use kontiki_shards::{Node, boxed};
 use kontiki_state::catalog::{Catalog, Command, NodeState, PartitionPlacement};
 use kontiki_state::restore::{BackupId, RestoreCommand, RestoreStatus};
 use kontiki_state::shard;

@@ -13,9 +13,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, OptionFuture};
+use kontiki_base::{Code, Error, Kind, WriteWindow};
 use kontiki_raft::Shard;
 use kontiki_shards::leader_read::ReadContext;
-use kontiki_shards::{Admission, Code, Error, Kind, Node, ProposeOptions, Routing, WriteWindow};
+use kontiki_shards::{Admission, Node, ProposeOptions, Routing};
 use kontiki_state::catalog::Catalog;
 use kontiki_state::partition::events::AppendEvents;
 use kontiki_state::partition::events::read::EventIndex;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use kontiki_base::{Code, Error, Kind};
 use kontiki_shards::leader_read::StorageResult;
-use kontiki_shards::{Code, Error, Kind};
 use kontiki_state::mutant::{self, Mutant};
 use kontiki_state::partition::events::read::EventIndex;
 use kontiki_state::partition::events::{IdDigest, IdRow};

@@ -1,6 +1,6 @@
 //! The errors of appends: conditions that do not hold, and interruptions that a retry overcomes.
 
-use kontiki_shards::{Code, Error, Kind};
+use kontiki_base::{Code, Error, Kind};
 
 use crate::request::{Conflict, Expected, StreamRow, StreamStatus};
 

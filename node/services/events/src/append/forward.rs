@@ -1,9 +1,10 @@
 //! Passes appends to a store's leader. Between nodes they are encoded as one version byte, then
 //! CBOR whose field numbers are only ever appended.
 
+use kontiki_base::Error;
 use kontiki_shards::leader_read::{ReadContext, ReadOutput};
 use kontiki_shards::wire::{PartFailure, Request, Response, decode, encode};
-use kontiki_shards::{Error, Node, is_ready_leader, peer_requests};
+use kontiki_shards::{Node, is_ready_leader, peer_requests};
 use kontiki_state::transaction::TransactionId;
 use kontiki_storage::id::{PartitionId, ShardId};
 use minicbor::{Decode, Encode};

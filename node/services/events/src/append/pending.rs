@@ -7,9 +7,9 @@ use std::mem::take;
 use bytes::Bytes;
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
+use kontiki_base::{Error, batch};
 use kontiki_records::{BatchBuilder, Compression};
 use kontiki_shards::leader_read::StorageResult;
-use kontiki_shards::{Error, batch};
 use kontiki_state::mutant::{self, Mutant};
 use kontiki_state::partition::events::read::EventIndex;
 use kontiki_state::partition::events::{

@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use kontiki_shards::{Code, Error, Kind, PartitionLocation};
+use kontiki_base::{Code, Error, Kind};
+use kontiki_shards::PartitionLocation;
 use tokio::time::Instant;
 
 use super::appender::{Appends, Results};

@@ -8,7 +8,8 @@ use std::future::pending;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use kontiki_shards::{Error, Router};
+use kontiki_base::Error;
+use kontiki_shards::Router;
 use kontiki_storage::id::PartitionId;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};

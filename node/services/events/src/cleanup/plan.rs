@@ -10,10 +10,10 @@ use std::collections::{BTreeMap, BinaryHeap};
 use std::mem;
 
 use bytes::Bytes;
+use kontiki_base::batch::STORED_LIMITS;
+use kontiki_base::{Code, Error, Kind};
 use kontiki_records::{Decompressor, Retained};
-use kontiki_shards::batch::STORED_LIMITS;
 use kontiki_shards::leader_read::{ReadContext, StorageResult};
-use kontiki_shards::{Code, Error, Kind};
 use kontiki_state::partition::events::read::EventIndex;
 use kontiki_state::partition::events::{
     CLEANUP_ROWS_MAX, CleanEvents, RemovedEvent, StreamCleanup, StreamRow,

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use kontiki_base::{Code, Error};
 use kontiki_raft::Shard;
 use kontiki_shards::leader_read::ReadContext;
-use kontiki_shards::{Code, Error, ProposeOptions, Routing};
+use kontiki_shards::{ProposeOptions, Routing};
 use kontiki_state::grace::Limit;
 use kontiki_state::partition::events::{CLEANUP_ROWS_MAX, CleanEvents, ExpiredId, IdDigest};
 use kontiki_state::partition::{Command, Reply, read};

@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use kontiki_shards::Error;
+use kontiki_base::Error;
 use kontiki_shards::leader_read::{ReadContext, StorageResult};
 use kontiki_state::partition::events::RemovedRow;
 

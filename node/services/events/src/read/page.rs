@@ -8,10 +8,11 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kontiki_base::Error;
+use kontiki_base::batch::STORED_LIMITS;
 use kontiki_records::{BatchBuilder, Compression, Decompressor, RecordRef};
-use kontiki_shards::batch::STORED_LIMITS;
+use kontiki_shards::ReadReservation;
 use kontiki_shards::leader_read::{OpenBatch, ReadAhead, ReadContext};
-use kontiki_shards::{Error, ReadReservation};
 use kontiki_state::partition::read;
 use kontiki_storage::engine::Order;
 use kontiki_storage::id::Offset;

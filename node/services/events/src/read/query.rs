@@ -2,11 +2,12 @@
 //! ever appended. The events travel as one record batch, whose bytes the decoded events share.
 
 use bytes::Bytes;
+use kontiki_base::Error;
+use kontiki_base::batch::STORED_LIMITS;
 use kontiki_records::Batch;
-use kontiki_shards::batch::STORED_LIMITS;
 use kontiki_shards::leader_read::ReadOutput;
+use kontiki_shards::peer_requests;
 use kontiki_shards::wire::{Request, Response, decode, encode};
-use kontiki_shards::{Error, peer_requests};
 use minicbor::{Decode, Encode};
 
 use crate::event::Event;

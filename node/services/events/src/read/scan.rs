@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use kontiki_shards::Error;
+use kontiki_base::Error;
 use kontiki_shards::leader_read::StorageResult;
 use kontiki_state::partition::events::read::EventIndex;
 use kontiki_state::partition::read::{self, Batch, BatchReadPlan, FetchLimit};

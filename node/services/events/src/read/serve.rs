@@ -3,7 +3,7 @@
 use std::iter::once;
 use std::time::Duration;
 
-use kontiki_shards::Error;
+use kontiki_base::Error;
 use kontiki_shards::leader_read::{ReadContext, ReadOutput};
 use kontiki_shards::wire::decode;
 use kontiki_state::catalog::CatalogVersion;

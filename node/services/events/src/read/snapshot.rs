@@ -6,7 +6,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use kontiki_shards::Error;
+use kontiki_base::Error;
 use kontiki_shards::leader_read::{ReadContext, StorageResult};
 use kontiki_state::partition::PartitionState;
 use kontiki_state::partition::events::read::EventIndex;

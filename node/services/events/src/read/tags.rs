@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use kontiki_shards::Error;
+use kontiki_base::Error;
 use kontiki_shards::leader_read::StorageResult;
 use kontiki_state::partition::events::TagRow;
 use kontiki_state::partition::events::read::EventIndex;

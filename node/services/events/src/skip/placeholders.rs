@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use kontiki_base::batch::STORED_LIMITS;
 use kontiki_records::{BatchBuilder, Compression, Decompressor, Retained};
-use kontiki_shards::batch::STORED_LIMITS;
 use kontiki_state::partition::events::StreamStatus;
 use kontiki_state::partition::events::read::{EventIndex, IndexedEvent};
 use kontiki_state::partition::read;
@@ -48,7 +48,7 @@ pub(super) fn events(
 fn encode(
     lost: &read::Batch,
     events: &BTreeMap<u64, (NewEvent, u64)>,
-) -> Result<Bytes, kontiki_shards::Error> {
+) -> Result<Bytes, kontiki_base::Error> {
     let (mut builder, time_ms) = (BatchBuilder::new(STORED_LIMITS), lost.row.max_timestamp.max(0));
     for offset in lost.base_offset.0..lost.next_offset().0 {
         match events.get(&offset) {

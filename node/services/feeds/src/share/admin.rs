@@ -7,9 +7,10 @@
 use std::collections::BTreeMap;
 
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
+use kontiki_base::{Code, Error, Kind};
 use kontiki_log::subscriptions::{NewSubscription, PatternSyntax};
 use kontiki_queues::{Create, QueueSettings};
-use kontiki_shards::{Code, Error, Kind, boxed};
+use kontiki_shards::boxed;
 use kontiki_state::catalog::{
     Catalog, Feed, SUBSCRIPTIONS_MAX, SharePartition, Start, Subscription, Topic,
 };

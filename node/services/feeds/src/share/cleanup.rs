@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kontiki_base::Error;
+use kontiki_base::discards::Reason;
 use kontiki_queues::inspection::{self, IDS_MAX};
 use kontiki_queues::{DeliveryState, Message};
-use kontiki_shards::discards::Reason;
-use kontiki_shards::{Error, boxed, is_ready_leader};
+use kontiki_shards::{boxed, is_ready_leader};
 use kontiki_state::catalog::{Catalog, SharePartition};
 use kontiki_state::partition::read;
 use kontiki_storage::id::{ShardId, SubscriptionId};

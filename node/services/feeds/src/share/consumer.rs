@@ -15,9 +15,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use kontiki_base::discards::Reason;
+use kontiki_base::{Error, Kind};
 use kontiki_queues::{Action, Attachment, Departure, MESSAGES_MAX, Receive, Recipient};
-use kontiki_shards::discards::Reason;
-use kontiki_shards::{Error, Kind, boxed};
+use kontiki_shards::boxed;
 use kontiki_state::group::TopicPartition;
 use kontiki_storage::id::TopicId;
 use tokio::runtime::Handle;

@@ -9,10 +9,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use kontiki_base::Error;
 use kontiki_queues::MESSAGES_MAX;
 use kontiki_raft::Shard;
 use kontiki_shards::wire::call;
-use kontiki_shards::{Error, boxed, is_ready_leader};
+use kontiki_shards::{boxed, is_ready_leader};
 use kontiki_state::catalog::{SharePartition, Subscription};
 use kontiki_storage::id::{PartitionId, ShardId, SubscriptionId};
 use tokio::sync::watch;

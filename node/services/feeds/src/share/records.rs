@@ -1,10 +1,10 @@
 //! Restores the records of a topic from the messages that a feed has made of them.
 
 use bytes::Bytes;
+use kontiki_base::Error;
+use kontiki_base::batch::STORED_LIMITS;
 use kontiki_queues::Message;
 use kontiki_records::{BatchBuilder, Compression, Header};
-use kontiki_shards::Error;
-use kontiki_shards::batch::STORED_LIMITS;
 
 use crate::is_copied_from;
 use crate::message::{OFFSET, PARTITION, TIMESTAMP, TOMBSTONE};

@@ -1,6 +1,6 @@
 //! The state of a scan. The client keeps it between parts, as text.
 
-use kontiki_shards::Error;
+use kontiki_base::Error;
 use kontiki_state::partition::Jumps;
 
 use super::request::Omitted;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kontiki_shards::Error;
+use kontiki_base::Error;
 use kontiki_state::partition::Jumps;
 
 use super::cursor::{Range, WINDOW_FIRST};

@@ -1,6 +1,6 @@
 //! Decides whether a partition needs a sweep, from at most four row lookups.
 
-use kontiki_shards::Error;
+use kontiki_base::Error;
 use kontiki_state::accounting;
 use kontiki_state::partition::{PartitionState, read};
 use kontiki_state::settings::{Ratio, UNLIMITED};

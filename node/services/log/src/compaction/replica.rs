@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kontiki_base::batch::STORED_LIMITS;
+use kontiki_base::{Code, Error, Kind, memory};
 use kontiki_raft::Shard;
 use kontiki_records::Batch;
-use kontiki_shards::batch::STORED_LIMITS;
 use kontiki_shards::leader_read::{ReadAhead, ReadContext, StorageResult};
 use kontiki_shards::wire::Isolation;
-use kontiki_shards::{Code, Error, Kind, Node, ProposeOptions, Routing, is_ready_leader, memory};
+use kontiki_shards::{Node, ProposeOptions, Routing, is_ready_leader};
 use kontiki_state::partition::read::{self, AbortedRange, BatchReadPlan, FetchLimit};
 use kontiki_state::partition::{Command, PartitionState, Reply};
 use kontiki_state::settings::UNLIMITED;

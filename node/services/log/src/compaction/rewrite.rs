@@ -1,7 +1,7 @@
 //! Collects a sweep's changes to batches into bounded `Rewrite` commands.
 
+use kontiki_base::{Error, memory};
 use kontiki_records::{Batch, TimestampType};
-use kontiki_shards::{Error, memory};
 use kontiki_state::accounting;
 use kontiki_state::partition::{BatchChange, CHANGES_MAX, Command, Replacement, read};
 use kontiki_storage::id::Offset;

@@ -4,9 +4,9 @@
 use std::collections::BTreeSet;
 use std::mem;
 
+use kontiki_base::batch::STORED_LIMITS;
+use kontiki_base::{Code, Error};
 use kontiki_records::{Batch, Decompressor, RecordRef, Retained};
-use kontiki_shards::batch::STORED_LIMITS;
-use kontiki_shards::{Code, Error};
 use kontiki_state::accounting;
 use kontiki_state::mutant::{self, Mutant};
 use kontiki_state::partition::{Command, PartitionState, RemovedTombstones, read};

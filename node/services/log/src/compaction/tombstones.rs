@@ -4,9 +4,10 @@
 //! No row tells whether a batch has a tombstone. The leader therefore reads the batches that stay
 //! dirty for long, and remembers how far it has found none.
 
+use kontiki_base::Error;
+use kontiki_base::batch::STORED_LIMITS;
 use kontiki_records::Decompressor;
-use kontiki_shards::batch::STORED_LIMITS;
-use kontiki_shards::{Error, Node};
+use kontiki_shards::Node;
 use kontiki_state::partition::{PartitionState, read};
 
 use super::due::{age_ms, is_sweepable};

@@ -12,9 +12,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use kontiki_shards::options::bounds;
+use kontiki_base::Error;
+use kontiki_base::options::bounds;
+use kontiki_shards::Routing;
 use kontiki_shards::wire::{Fetch, FetchPart};
-use kontiki_shards::{Error, Routing};
 use kontiki_storage::id::ShardId;
 use tokio::time::{Instant, timeout_at};
 
@@ -87,7 +88,7 @@ async fn attempt(
         let requested = &request.partitions[at];
         outcome.map_err(|error| match error.code {
             // The error already names the topic.
-            kontiki_shards::Code::UNKNOWN_TOPIC => error,
+            kontiki_base::Code::UNKNOWN_TOPIC => error,
             _ => error.about(format_args!("{}/{}", requested.topic, requested.partition)),
         })
     };

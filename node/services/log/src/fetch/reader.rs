@@ -10,9 +10,10 @@ use std::time::Duration;
 
 use futures_util::future::{AbortHandle, Aborted, BoxFuture, abortable};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
-use kontiki_shards::options::bounds;
+use kontiki_base::options::bounds;
+use kontiki_base::{Error, Kind};
+use kontiki_shards::Routing;
 use kontiki_shards::wire::{Fetch, FetchPart};
-use kontiki_shards::{Error, Kind, Routing};
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -115,7 +116,7 @@ impl ReaderState {
                 "the stream has reached its limit of {limit} open partitions ({name}): close some, \
                  or use several streams"
             );
-            return Err(Error::new(Kind::Invalid, kontiki_shards::Code::THROTTLED, detail));
+            return Err(Error::new(Kind::Invalid, kontiki_base::Code::THROTTLED, detail));
         }
         self.last_cursor_id += 1;
         // If the partition was already open, forget its old position, so that reads still in flight

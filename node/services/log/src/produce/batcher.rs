@@ -8,11 +8,10 @@
 
 use std::sync::{Arc, MutexGuard};
 
+use kontiki_base::{Claim, Error, Options};
 use kontiki_records::BatchBuilder;
 use kontiki_shards::batcher::{BatchItem, BatchedCall, Batcher, Response, Size, Window};
-use kontiki_shards::{
-    Admission, Claim, Error, Options, PartitionLocation, ProposeOptions, Router, Routing,
-};
+use kontiki_shards::{Admission, PartitionLocation, ProposeOptions, Router, Routing};
 use kontiki_state::settings::{Settings, UNLIMITED};
 use kontiki_storage::id::ShardId;
 use tokio::sync::oneshot;

@@ -3,15 +3,15 @@
 use std::cell::RefCell;
 
 use bytes::Bytes;
+use kontiki_base::headers::reserved;
+use kontiki_base::options::{ProduceOptions, bounds};
+use kontiki_base::validator::EXEMPT_HEADER;
+use kontiki_base::{Code, Error, Kind, batch};
 use kontiki_records::{
     Batch, BatchBuilder, BatchHeader, Compression, Decompressor, HEADER_BYTES, Limits, RecordRef,
     TimestampType, visit_records,
 };
-use kontiki_shards::headers::reserved;
-use kontiki_shards::options::{ProduceOptions, bounds};
 use kontiki_shards::validation::Validation;
-use kontiki_shards::validator::EXEMPT_HEADER;
-use kontiki_shards::{Code, Error, Kind, batch};
 use kontiki_state::model_mutant::ModelMutant;
 use kontiki_state::partition;
 use kontiki_state::rejection::{Rejection, StoreOperation};

@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use kontiki_base::{Code, Error, Kind};
 use kontiki_shards::leader_read::{RECHECK_INTERVAL, ReadContext, ReadOutput};
 use kontiki_shards::wire::{Response, call};
-use kontiki_shards::{Code, Error, Kind};
 use kontiki_storage::id::{ReplicaId, ShardId};
 use tokio::time::{Instant, timeout_at};
 

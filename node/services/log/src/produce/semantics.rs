@@ -1,8 +1,8 @@
 //! The rules in which Kafka's produce requests differ from the native ones.
 
+use kontiki_base::options::ProduceOptions;
+use kontiki_base::{Code, Error, Kind, batch};
 use kontiki_records::{BatchHeader, Compression, Limits, RecordRef};
-use kontiki_shards::options::ProduceOptions;
-use kontiki_shards::{Code, Error, Kind, batch};
 use kontiki_state::rejection::{Policy, Rejection};
 use kontiki_state::settings::{MESSAGE_BYTES_MAX_MIN, Settings};
 use kontiki_storage::id::TopicId;

@@ -7,10 +7,11 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use kontiki_base::Error;
 use kontiki_raft::Shard;
+use kontiki_shards::Routing;
 use kontiki_shards::leader_read::{ReadContext, ReadOutput};
 use kontiki_shards::wire::{Fetch, FetchedPart, PeerRequest as _, call};
-use kontiki_shards::{Error, Routing};
 use kontiki_storage::id::ShardId;
 use tokio::time::{Instant, timeout};
 

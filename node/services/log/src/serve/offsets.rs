@@ -1,9 +1,9 @@
 //! Handles offset lookups on the leader: log start, log end, by timestamp, by leader epoch, and by
 //! a number of records.
 
+use kontiki_base::Error;
+use kontiki_base::batch::STORED_LIMITS;
 use kontiki_records::{Limits, RecordIter};
-use kontiki_shards::Error;
-use kontiki_shards::batch::STORED_LIMITS;
 use kontiki_shards::leader_read::{ReadContext, ReadOutput};
 use kontiki_shards::wire::{
     Counted, Counting, Found, Isolation, OffsetQuery, OffsetSpec, Response,

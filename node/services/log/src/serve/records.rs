@@ -2,12 +2,12 @@
 //! payloads.
 
 use bytes::Bytes;
-use kontiki_shards::discards::Reason;
+use kontiki_base::discards::Reason;
+use kontiki_base::{Code, Error, Kind};
 use kontiki_shards::leader_read::{
     RECHECK_INTERVAL, ReadAhead, ReadContext, ReadOutput, StorageResult, deleted_error, is_purged,
 };
 use kontiki_shards::wire::{Fetch, FetchPart, Fetched, FetchedPart, Isolation, Response};
-use kontiki_shards::{Code, Error, Kind};
 use kontiki_state::Rejection::IsAQueue;
 use kontiki_state::partition::read::{self, AbortedRange, Batch, BatchReadPlan, FetchLimit};
 use kontiki_state::partition::{ExpiredRange, PartitionState};

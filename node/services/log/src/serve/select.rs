@@ -13,18 +13,19 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use kontiki_base::Error;
+use kontiki_base::batch::STORED_LIMITS;
+use kontiki_base::filters::{self, YIELD_STEPS, YieldBudget};
+use kontiki_base::options::bounds::BATCH_BYTES_MAX;
 use kontiki_filter::{Evaluation, Filter, Meta};
 use kontiki_records::{BatchBuilder, Compression, Decompressor, Limits, RecordRef};
-use kontiki_shards::batch::STORED_LIMITS;
-use kontiki_shards::filters::{self, YIELD_STEPS, YieldBudget};
+use kontiki_shards::Node;
 use kontiki_shards::leader_read::{
     ReadAhead, ReadContext, ReadOutput, StorageResult, absent_error, deleted_error, is_purged,
 };
-use kontiki_shards::options::bounds::BATCH_BYTES_MAX;
 use kontiki_shards::wire::{
     Attach, Isolation, Positions, Response, Select, SelectPart, SelectedPart, SelectedRecords,
 };
-use kontiki_shards::{Error, Node};
 use kontiki_state::partition::read::{self, BatchReadPlan, FetchLimit};
 use kontiki_state::partition::{ExpiredRange, PositionKey};
 use kontiki_storage::View;

@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use kontiki_base::options::bounds;
+use kontiki_base::{Code, Error, NameFilter};
 use kontiki_proto::node::SubscriptionsRequest;
-use kontiki_shards::options::bounds;
 use kontiki_shards::wire::Size;
-use kontiki_shards::{Code, Error, NameFilter, RetryOutcome, RetryPolicy, boxed};
+use kontiki_shards::{RetryOutcome, RetryPolicy, boxed};
 use kontiki_state::catalog::{
     Command, CreateSubscription, Feed, NodeState, Reply, RequestId, Start, Subscription,
 };

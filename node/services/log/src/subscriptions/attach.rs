@@ -13,8 +13,8 @@ use std::collections::HashMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
+use kontiki_base::{Code, Error, Kind};
 use kontiki_shards::wire::{Attach, AttachAction, AttachResponse};
-use kontiki_shards::{Code, Error, Kind};
 use tokio::time::Instant;
 
 /// The current consumer of each durable subscription, as known to the catalog's leader.

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kontiki_base::{Code, Error, Kind};
 use kontiki_shards::wire::{Attach, AttachAction, AttachResponse, call};
-use kontiki_shards::{Code, Error, Kind};
 use kontiki_storage::id::{ShardId, SubscriptionId};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use kontiki_shards::Error;
+use kontiki_base::Error;
 use kontiki_shards::wire::{Positions, call};
 use kontiki_state::partition::{Command, CommitPosition, ExpiredRange, POSITIONS_MAX};
 use kontiki_storage::id::{Offset, PartitionId, ShardId, SubscriptionId};

@@ -5,8 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use kontiki_base::{Error, NameFilter};
 use kontiki_routing::Pattern;
-use kontiki_shards::{Error, NameFilter};
 use kontiki_state::catalog::{Catalog, CatalogVersion, Subscription, Topic};
 use kontiki_state::group::TopicPartition;
 use kontiki_state::partition::ExpiredRange;

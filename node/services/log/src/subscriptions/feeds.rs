@@ -4,7 +4,8 @@
 use std::sync::Arc;
 
 use futures_util::future::try_join_all;
-use kontiki_shards::{Backoff, Code, Error, Kind, PartitionLocation, boxed};
+use kontiki_base::{Backoff, Code, Error, Kind};
+use kontiki_shards::{PartitionLocation, boxed};
 use kontiki_state::catalog::{Feed, Subscription};
 use kontiki_state::partition::{Command, POSITIONS_MAX, PositionKey};
 use kontiki_storage::id::SubscriptionId;

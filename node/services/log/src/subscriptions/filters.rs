@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 use std::sync::Mutex;
 
+use kontiki_base::{Code, Error, Kind};
 use kontiki_filter::Filter;
-use kontiki_shards::{Code, Error, Kind};
 use kontiki_state::filter::FilterText;
 
 /// Compiles a filter.
@@ -14,7 +14,7 @@ use kontiki_state::filter::FilterText;
 pub(crate) fn compile(filter: &FilterText) -> Result<Filter, Error> {
     let to_error =
         |error| Error::new(Kind::Invalid, Code::INVALID_FIELD, format!("filter: {error}"));
-    kontiki_shards::filters::compile(filter).map_err(to_error)
+    kontiki_base::filters::compile(filter).map_err(to_error)
 }
 
 /// A cache of compiled filters that approximates LRU with two maps. When the newer map reaches half

@@ -8,9 +8,10 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
+use kontiki_base::discards;
+use kontiki_base::object_metrics::{Exported, encode_omitted, top};
 use kontiki_raft::Shard;
-use kontiki_shards::object_metrics::{Exported, encode_omitted, top};
-use kontiki_shards::{Node, discards, is_ready_leader};
+use kontiki_shards::{Node, is_ready_leader};
 use kontiki_state::partition::{PartitionState, PositionKey, read};
 use kontiki_storage::Error;
 use kontiki_storage::id::{PartitionId, ShardId, SubscriptionId};

@@ -4,7 +4,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use kontiki_shards::{Code, Error, Kind, NameFilter, boxed};
+use kontiki_base::{Code, Error, Kind, NameFilter};
+use kontiki_shards::boxed;
 use kontiki_state::catalog::Subscription;
 use kontiki_storage::id::PartitionId;
 use tokio::time::Instant;

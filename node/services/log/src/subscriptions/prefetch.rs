@@ -7,10 +7,10 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use kontiki_base::Error;
+use kontiki_base::batch::STORED_LIMITS;
+use kontiki_base::trace::{MessageSpan, Operation, TraceContext};
 use kontiki_records::{Batch, Record, RecordIter};
-use kontiki_shards::Error;
-use kontiki_shards::batch::STORED_LIMITS;
-use kontiki_shards::trace::{MessageSpan, Operation, TraceContext};
 use kontiki_storage::id::PartitionId;
 
 /// Prefetched records of one partition that have not been delivered yet.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_shards::Error;
+use kontiki_base::Error;
 use kontiki_shards::wire::{Select, SelectedPart, call};
 use kontiki_storage::id::ShardId;
 use tokio::time::Instant;

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use kontiki_base::Error;
+use kontiki_base::discards::{Discards, Reason};
 use kontiki_proto::node::subscriptions_response;
-use kontiki_shards::Error;
-use kontiki_shards::discards::{Discards, Reason};
 use kontiki_state::filter::{FilterText, Language, PatternSyntax};
 
 use crate::metrics::SubscriptionMetrics;

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use kontiki_shards::options::bounds;
+use kontiki_base::options::bounds;
+use kontiki_base::{Error, Kind};
+use kontiki_shards::Routing;
 use kontiki_shards::wire::{Found, OffsetSpec};
-use kontiki_shards::{Error, Kind, Routing};
 use kontiki_state::catalog::{Catalog, Start, Subscription};
 use kontiki_storage::id::PartitionId;
 use tokio::time::Instant;

@@ -10,8 +10,9 @@ use std::time::Duration;
 
 use futures_util::future::{AbortHandle, Aborted, BoxFuture, abortable};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use kontiki_base::{Code, Error, Kind, filters};
+use kontiki_shards::boxed;
 use kontiki_shards::wire::{Select, SelectPart, SelectedPart, SelectedRecords};
-use kontiki_shards::{Code, Error, Kind, boxed, filters};
 use kontiki_state::catalog::{CatalogVersion, Subscription};
 use kontiki_state::filter::FilterText;
 use kontiki_state::mutant::{self, Mutant};

@@ -7,9 +7,9 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
+use kontiki_base::dead_letter_targets::{DeadLetterRoute, TargetFinder};
 use kontiki_queues::QueueSettings;
 use kontiki_shards::Node;
-use kontiki_shards::dead_letter_targets::{DeadLetterRoute, TargetFinder};
 use kontiki_state::catalog::{Catalog, sns};
 use kontiki_storage::id::TopicId;
 

@@ -7,10 +7,11 @@ use std::ops::Range;
 use std::sync::PoisonError;
 use std::time::Duration;
 
+use kontiki_base::NameFilter;
+use kontiki_base::discards::Reason;
 use kontiki_log::offsets::Unread;
 use kontiki_proto::node::activity_part::{Group, GroupTopic};
-use kontiki_shards::discards::Reason;
-use kontiki_shards::{NameFilter, Node, is_ready_leader};
+use kontiki_shards::{Node, is_ready_leader};
 use kontiki_state::catalog::{Catalog, Topic};
 use kontiki_storage::id::ShardId;
 use tokio::time::Instant;

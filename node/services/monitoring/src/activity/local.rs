@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use kontiki_base::discards::Reason;
 use kontiki_groups::stored::StoredPositions;
 use kontiki_proto::node::ActivityPart;
 use kontiki_proto::node::activity_part::{
@@ -11,7 +12,6 @@ use kontiki_proto::node::activity_part::{
 use kontiki_queues::counts::{from_peer, to_report};
 use kontiki_queues::{Measurement, Outcomes};
 use kontiki_raft::Shard;
-use kontiki_shards::discards::Reason;
 use kontiki_state::partition::read as rows;
 use kontiki_state::transaction::read as transaction_rows;
 use kontiki_storage::Error;
@@ -35,7 +35,7 @@ const BUFFERED_PARTS: usize = 4;
 pub fn stream_report(monitoring: &Arc<Monitoring>) -> mpsc::Receiver<ActivityPart> {
     let (parts, receiver) = mpsc::channel(BUFFERED_PARTS);
     let monitoring = Arc::clone(monitoring);
-    kontiki_shards::spawn_for_request(async move {
+    kontiki_base::spawn_for_request(async move {
         // An error only means that the receiver was dropped.
         let _ = send_report(&monitoring, &parts).await;
     });

@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
-use kontiki_shards::discards::RECENT;
+use kontiki_base::discards::RECENT;
 use kontiki_state::partition::RemovedTombstones;
 use tokio::time::Instant;
 

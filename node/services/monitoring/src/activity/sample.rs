@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use kontiki_base::NameFilter;
+use kontiki_base::discards::Reason;
 use kontiki_proto::node::activity_part::{Discard, Group, Partition, Queue, Reader};
 use kontiki_proto::node::{ActivityPart, ActivityRequest};
 use kontiki_queues::counts::from_report;
 use kontiki_queues::{BreakerState, Outcomes};
-use kontiki_shards::NameFilter;
-use kontiki_shards::discards::Reason;
 use kontiki_state::catalog::NodeState;
 use kontiki_state::partition::RemovedTombstones;
 use kontiki_storage::id::NodeId;

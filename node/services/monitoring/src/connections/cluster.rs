@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use kontiki_base::{Code, Error, Kind};
 use kontiki_proto::node::{
     ClientConnection, CloseConnectionRequest, ConnectionCount, ConnectionQuery, ConnectionReport,
 };
-use kontiki_shards::{Code, Error, Kind};
 use kontiki_storage::id::NodeId;
 use tokio::time::timeout;
 

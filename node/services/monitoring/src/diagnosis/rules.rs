@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
+use kontiki_base::discards::Reason;
 use kontiki_queues::{BreakerState, Counts};
-use kontiki_shards::discards::Reason;
 use kontiki_state::catalog::SharePartition;
 use kontiki_transactions::State;
 use kontiki_transactions::admin::TransactionInfo;

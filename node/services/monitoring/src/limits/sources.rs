@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 
 use kontiki_access::Authenticator;
+use kontiki_base::options::TransactionOptions;
 use kontiki_feeds::PERSISTENT_PREFIX;
 use kontiki_raft::Shard;
 use kontiki_shards::Node;
-use kontiki_shards::options::TransactionOptions;
 use kontiki_state::catalog::{
     BINDINGS_MAX, Catalog, Component, EXCHANGES_MAX, PartitionRef, SharePartition, Topic, schemas,
 };

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kontiki_base::{Code, Error, Kind};
 use kontiki_shards::wire::{QueueCounts, call};
-use kontiki_shards::{Code, Error, Kind, PartitionLocation, boxed};
+use kontiki_shards::{PartitionLocation, boxed};
 use kontiki_state::catalog::{AlterTopic, Catalog, Topic, host};
 use kontiki_state::queue::{Command, QueueSettings, Reply};
 use kontiki_state::rejection::{Rejection, StoreOperation};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kontiki_shards::{Error, NameFilter};
+use kontiki_base::{Error, NameFilter};
 use kontiki_state::catalog::Topic;
 use kontiki_state::queue::QueueSettings;
 

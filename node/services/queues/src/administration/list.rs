@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{StreamExt as _, iter};
+use kontiki_base::{Error, NameFilter};
 use kontiki_proto::v1::ListQueuesRequest;
+use kontiki_shards::boxed;
 use kontiki_shards::wire::{QueueCounts, call};
-use kontiki_shards::{Error, NameFilter, boxed};
 use kontiki_state::catalog::{PartitionPlacement, Topic};
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::time::Instant;

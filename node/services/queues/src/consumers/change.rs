@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use futures_util::stream::{self, StreamExt as _};
+use kontiki_base::{Code, Error, Kind};
 use kontiki_raft::Shard;
-use kontiki_shards::{Code, Error, Kind, boxed};
+use kontiki_shards::boxed;
 use kontiki_state::queue::{Command, ConsumerChange, ConsumerOutcome, Detach, DetachCause, Reply};
 use kontiki_state::shard::{self, decode_outcome};
 use kontiki_storage::id::{PartitionId, ShardId, TopicId};

@@ -4,8 +4,8 @@
 use std::collections::VecDeque;
 use std::task::{Context, Poll, Waker};
 
+use kontiki_base::Error;
 use kontiki_records::Record;
-use kontiki_shards::Error;
 use kontiki_shards::standing::{Credit, Inbox, InboxEvent};
 use kontiki_shards::wire::{DeliveredMessage, PeerRequest as _, Receive, Response, call};
 

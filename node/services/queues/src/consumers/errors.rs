@@ -1,6 +1,6 @@
 //! The errors for a consumer that is excluded or detached.
 
-use kontiki_shards::{Code, Error, Kind};
+use kontiki_base::{Code, Error, Kind};
 
 /// Returns the error for an `exclusive` queue that belongs to `owner`.
 pub fn owned_error(owner: &str) -> Error {

@@ -5,9 +5,10 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use kontiki_base::{Code, Error, Kind, Tasks};
+use kontiki_shards::PartitionLocation;
 use kontiki_shards::boxed;
 use kontiki_shards::wire::{self, Consumer, ConsumerEvent, call};
-use kontiki_shards::{Code, Error, Kind, PartitionLocation, Tasks};
 use kontiki_state::queue::{self, DetachCause, QueueSettings};
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::time::Instant;

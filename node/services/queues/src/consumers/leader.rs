@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kontiki_base::{Backoff, Code, Error, Kind};
 use kontiki_raft::Shard;
 use kontiki_shards::leader_read::{ReadContext, deleted_error};
 use kontiki_shards::wire::{Attachment, Consumer, ConsumerEvent, Receive, Response};
-use kontiki_shards::{Backoff, Code, Error, Kind};
 use kontiki_state::Rejection;
 use kontiki_state::queue::{
     ConsumerChange, ConsumerRow, ConsumerSummary, Detach, DetachCause, QueueSettings, read as rows,

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt as _};
+use kontiki_base::Tasks;
 use kontiki_raft::Shard;
-use kontiki_shards::Tasks;
 use kontiki_state::mutant::{self, Mutant};
 use kontiki_state::queue::DetachCause;
 use kontiki_storage::id::{PartitionId, ShardId};

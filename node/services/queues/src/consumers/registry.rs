@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_shards::Error;
+use kontiki_base::Error;
 use kontiki_state::queue::{ConsumerSummary, QueueSettings, QueueState, Totals};
 use tokio::time::Instant;
 

@@ -13,10 +13,11 @@ use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use kontiki_base::Error;
 use kontiki_raft::{Applied, ProposeError, Sequence, Shard, Timing};
+use kontiki_shards::Node;
 use kontiki_shards::outbox::Flow;
 use kontiki_shards::standing::Credit;
-use kontiki_shards::{Error, Node};
 use kontiki_state::partition::read as partitions;
 use kontiki_state::queue::{Command, ConsumerWakeup, Grant, Reply};
 use kontiki_state::shard::{self, ShardMachine, decode_outcome};

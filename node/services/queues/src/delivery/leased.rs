@@ -6,9 +6,10 @@ use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
+use kontiki_base::Error;
+use kontiki_shards::Node;
 use kontiki_shards::outbox::Reservation;
 use kontiki_shards::wire::DeliveredMessage;
-use kontiki_shards::{Error, Node};
 use kontiki_state::queue::{Action, Command, Grant, Settlement};
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::runtime::Handle;
@@ -117,7 +118,7 @@ impl Drop for LeaseGuard {
         let command = self.settle_all(if self.is_retry { Action::Return } else { Action::Abandon });
         let deadline = self.node.default_deadline();
         let proposal = self.node.call_queue(self.shard, command, Vec::new(), deadline);
-        kontiki_shards::spawn_for_request(async move {
+        kontiki_base::spawn_for_request(async move {
             if let Err(error) = proposal.await {
                 tracing::debug!(%error, "failed to release leases; they will expire");
             }

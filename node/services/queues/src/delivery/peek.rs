@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use kontiki_base::Error;
+use kontiki_shards::boxed;
 use kontiki_shards::wire::{self, call};
-use kontiki_shards::{Error, boxed};
 use kontiki_storage::id::{PartitionId, ShardId};
 
 use crate::delivery::receive::{Message, message};

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kontiki_base::Error;
+use kontiki_base::options::bounds;
 use kontiki_records::Header;
-use kontiki_shards::options::bounds;
+use kontiki_shards::PartitionLocation;
 use kontiki_shards::wire::PeerRequest as _;
 use kontiki_shards::wire::{self, DeliveredMessage, call};
-use kontiki_shards::{Error, PartitionLocation};
 use kontiki_state::queue::{Grant, QueueSettings};
 use kontiki_storage::id::Offset;
 use tokio::time::Instant;

@@ -22,7 +22,7 @@ use std::sync::Arc;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
-use kontiki_shards::Error;
+use kontiki_base::Error;
 use kontiki_shards::outbox::Reservation;
 use kontiki_state::queue::Grant;
 use tokio::sync::Notify;

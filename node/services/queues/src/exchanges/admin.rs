@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use kontiki_shards::options::bounds;
-use kontiki_shards::{Error, NameFilter, boxed};
+use kontiki_base::options::bounds;
+use kontiki_base::{Error, NameFilter};
+use kontiki_shards::boxed;
 use kontiki_state::catalog::{AlterExchange, Command, CreateExchange, Exchange, Labels, Reply};
 
 use crate::exchanges::errors::{unexpected_reply, unknown_exchange};

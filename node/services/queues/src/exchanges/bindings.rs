@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use kontiki_shards::options::bounds;
-use kontiki_shards::{Code, Error, boxed};
+use kontiki_base::options::bounds;
+use kontiki_base::{Code, Error};
+use kontiki_shards::boxed;
 use kontiki_state::Rejection;
 use kontiki_state::catalog::{
     Argument, Bind, Binding, BindingId, Catalog, Command, Destination, Labels, Route, sns,

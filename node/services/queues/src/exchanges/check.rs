@@ -1,7 +1,7 @@
 //! Validates a binding before it is proposed, because every node must be able to compile it.
 
+use kontiki_base::{Code, Error, Kind as ErrorKind, filters};
 use kontiki_routing::{Declaration, Kind, Table};
-use kontiki_shards::{Code, Error, Kind as ErrorKind, filters};
 use kontiki_state::catalog::{Bind, CreateExchange, Destination, ExchangeKind};
 
 use crate::exchanges::compiled::{declaration, routing_error, with_binding};

@@ -6,14 +6,15 @@
 use std::collections::HashMap;
 use std::sync::{Mutex, RwLock};
 
+use kontiki_base::Error;
+use kontiki_base::filters::{self, NamedHeaders, YIELD_STEPS, YieldBudget};
 use kontiki_filter::{Filter, Meta};
 use kontiki_records::Header;
 use kontiki_routing::Destination as End;
 use kontiki_routing::{
     Binding, Candidate, Declaration, GateId, Kind, QueueId, RouteOutput, Table, Verdict,
 };
-use kontiki_shards::filters::{self, NamedHeaders, YIELD_STEPS, YieldBudget};
-use kontiki_shards::{self, Error};
+use kontiki_shards;
 use kontiki_state::catalog::{self, Destination, Exchange, ExchangeKind, Routes, RoutingChange};
 use kontiki_state::mutant::{self, Mutant};
 use kontiki_storage::id::TopicId;
@@ -399,11 +400,7 @@ pub(super) fn routing_error(error: &kontiki_routing::Error) -> Error {
     if let kontiki_routing::Error::UnknownExchange { name } = error {
         return unknown_exchange(name);
     }
-    Error::new(
-        kontiki_shards::Kind::Invalid,
-        kontiki_shards::Code::INVALID_FIELD,
-        error.to_string(),
-    )
+    Error::new(kontiki_base::Kind::Invalid, kontiki_base::Code::INVALID_FIELD, error.to_string())
 }
 
 #[cfg(test)]

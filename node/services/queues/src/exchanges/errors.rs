@@ -1,6 +1,6 @@
 //! Errors for exchange operations.
 
-use kontiki_shards::Error;
+use kontiki_base::Error;
 
 /// Returns the catalog's error for an exchange that does not exist.
 pub(super) fn unknown_exchange(name: &str) -> Error {

@@ -3,9 +3,9 @@
 //! Each CC key is stored in a header of the message. BCC keys are stored only on request, in a
 //! header that is hidden from consumers.
 
+use kontiki_base::Error;
+use kontiki_base::options::bounds::EXTRA_KEYS_MAX;
 use kontiki_routing::limits::KEY_BYTES_MAX;
-use kontiki_shards::Error;
-use kontiki_shards::options::bounds::EXTRA_KEYS_MAX;
 
 use crate::exchanges::publish::Publication;
 pub(crate) use crate::messages::keys::{CC, EXCHANGE, ROUTING_KEY, cc_keys, store_bcc, take_bcc};

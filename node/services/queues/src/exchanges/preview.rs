@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use kontiki_shards::{Code, Error, Kind, boxed};
+use kontiki_base::{Code, Error, Kind};
+use kontiki_shards::boxed;
 use tokio::time::{Instant, timeout_at};
 
 use crate::exchanges::compiled::Content;

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use futures_util::FutureExt as _;
-use kontiki_shards::{Error, Share};
+use kontiki_base::{Error, Share};
 use tokio::sync::{Mutex, OwnedMutexGuard, watch};
 use tokio::time::{Instant, timeout_at};
 

@@ -1,7 +1,7 @@
 //! Routes a message through any exchange: a default one, a built-in one or a declared one.
 
-use kontiki_shards::filters::YieldBudget;
-use kontiki_shards::{Code, Error, Kind};
+use kontiki_base::filters::YieldBudget;
+use kontiki_base::{Code, Error, Kind};
 use kontiki_state::catalog::{Catalog, Exchange, ParameterKey, host};
 use kontiki_storage::id::TopicId;
 

@@ -1,9 +1,9 @@
 //! Prepares the messages of a publish and finds their destinations. It stores nothing.
 
+use kontiki_base::discards::Reason;
+use kontiki_base::filters::YieldBudget;
+use kontiki_base::{Code, Error, Kind};
 use kontiki_records::Header;
-use kontiki_shards::discards::Reason;
-use kontiki_shards::filters::YieldBudget;
-use kontiki_shards::{Code, Error, Kind};
 use kontiki_state::catalog::host;
 use kontiki_storage::id::TopicId;
 use tokio::time::{Instant, timeout_at};

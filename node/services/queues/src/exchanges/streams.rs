@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use kontiki_base::Error;
+use kontiki_base::batch::Record;
+use kontiki_base::headers::properties::{add_plain_copies, plain_copies};
 use kontiki_records::BatchBuilder;
-use kontiki_shards::batch::Record;
-use kontiki_shards::headers::properties::{add_plain_copies, plain_copies};
-use kontiki_shards::{Error, PartitionLocation};
+use kontiki_shards::PartitionLocation;
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::partition::BatchAppendReply;
 use kontiki_state::queue::{Attributes, QueueSettings};

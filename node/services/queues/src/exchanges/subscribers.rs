@@ -4,11 +4,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use kontiki_base::discards::{Discards, Reason};
+use kontiki_base::filters::{self, NamedHeaders, YieldBudget};
+use kontiki_base::{Error, Kind};
 use kontiki_filter::Meta;
 use kontiki_records::Header;
-use kontiki_shards::discards::{Discards, Reason};
-use kontiki_shards::filters::{self, NamedHeaders, YieldBudget};
-use kontiki_shards::{Error, Kind};
 use kontiki_state::catalog::{Binding, Catalog, Destination, Route, sns};
 use kontiki_storage::id::TopicId;
 

@@ -1,7 +1,8 @@
 //! Deletes messages from a queue by their ids.
 
+use kontiki_base::Error;
 use kontiki_proto::v1::DeleteMessagesResponse;
-use kontiki_shards::{Error, Node, boxed};
+use kontiki_shards::{Node, boxed};
 use kontiki_state::queue::{Command, Reply};
 use kontiki_storage::id::Offset;
 

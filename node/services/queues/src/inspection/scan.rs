@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kontiki_shards::{Error, NameFilter, Node, boxed};
+use kontiki_base::{Error, NameFilter};
+use kontiki_shards::{Node, boxed};
 
 use crate::inspection::scanner::{PAGE_MESSAGES, Progress, QueueScan, Scanner, size};
 use crate::{DeliveryState, MESSAGES_MAX, Message, Queues};

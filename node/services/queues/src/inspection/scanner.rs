@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kontiki_base::filters::{self, YieldBudget};
+use kontiki_base::{Error, NameFilter};
 use kontiki_filter::Evaluation;
-use kontiki_shards::filters::{self, ScanFilter, YieldBudget};
-use kontiki_shards::{Error, NameFilter};
+use kontiki_shards::ScanFilter;
 use kontiki_state::filter::FilterText;
 use tokio::time::Instant;
 

@@ -6,8 +6,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use kontiki_base::{Error, NameFilter};
 use kontiki_proto::v1::MessageGroup;
-use kontiki_shards::{Error, NameFilter, boxed};
+use kontiki_shards::boxed;
 
 use crate::inspection::scanner::{PAGE_MESSAGES, Progress, QueueScan, Scanner};
 use crate::messages::envelope::REASON;

@@ -5,8 +5,8 @@
 
 use std::fmt;
 
+use kontiki_base::{Code, Error, Kind};
 use kontiki_records::Header;
-use kontiki_shards::{Code, Error, Kind};
 use kontiki_storage::id::NodeId;
 
 use crate::messages::message::EXPIRES_AT;

@@ -3,8 +3,8 @@
 use std::fmt::Write as _;
 
 use bytes::Bytes;
+use kontiki_base::batch::Record;
 use kontiki_records::Header;
-use kontiki_shards::batch::Record;
 use kontiki_state::queue::read::OutboxRow;
 use kontiki_state::queue::{FailedAttempt, FailureHistory, FailureKind, RedriveSpec};
 
@@ -203,7 +203,7 @@ mod tests {
         history: Option<&FailureHistory>,
         headers: &[Header],
     ) -> Vec<String> {
-        let limits = &kontiki_shards::batch::STORED_LIMITS;
+        let limits = &kontiki_base::batch::STORED_LIMITS;
         let mut builder = kontiki_records::BatchBuilder::new(*limits);
         builder.push(1_000, None, Some(b"body"), headers).unwrap();
         let batch = builder.finish(kontiki_records::Compression::None, None).unwrap();

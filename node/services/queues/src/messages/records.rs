@@ -1,7 +1,7 @@
 //! Decodes the records in the response of a queue's leader.
 
 use bytes::Bytes;
-use kontiki_shards::Error;
+use kontiki_base::Error;
 use kontiki_shards::wire::DeliveredMessage;
 
 /// Extracts the record of each delivered message from its batch, decoding each batch once.
@@ -14,7 +14,7 @@ pub(crate) fn records_of(
         Error::internal(format!("failed to decode message: {error}"))
     };
     for payload in payloads {
-        let limits = &kontiki_shards::batch::STORED_LIMITS;
+        let limits = &kontiki_base::batch::STORED_LIMITS;
         let batch = kontiki_records::Batch::parse(payload.clone(), limits).map_err(corrupt)?;
         let records = batch.records(limits).map_err(corrupt)?;
         decoded.push(records.collect::<Result<_, _>>().map_err(corrupt)?);

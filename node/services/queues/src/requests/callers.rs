@@ -5,10 +5,10 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
+use kontiki_base::memory::{Memory, Purpose, Share};
+use kontiki_base::{Code, Error, Kind};
 use kontiki_proto::node::PassReplyRequest;
 use kontiki_records::Header;
-use kontiki_shards::memory::{Memory, Purpose, Share};
-use kontiki_shards::{Code, Error, Kind};
 use tokio::sync::{mpsc, oneshot};
 
 /// A reply, as the client that sent the request receives it.

@@ -4,7 +4,8 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use kontiki_shards::{Error, PartitionLocation, ShutdownGuard};
+use kontiki_base::Error;
+use kontiki_shards::{PartitionLocation, ShutdownGuard};
 use kontiki_state::queue::{Action, Command, Settlement};
 use tokio::runtime::Handle;
 
@@ -66,7 +67,7 @@ impl Drop for RequestGuard {
         }
         let (queues, location, shutdown) =
             (Arc::clone(&self.queues), self.location, self.shutdown.take());
-        kontiki_shards::spawn_for_request(async move {
+        kontiki_base::spawn_for_request(async move {
             let sent = match sending {
                 Some(sending) => sending.await.unwrap_or_default(),
                 None => sent,

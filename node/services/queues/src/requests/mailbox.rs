@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
+use kontiki_base::memory::Share;
 use kontiki_records::Header;
-use kontiki_shards::memory::Share;
 use tokio::sync::mpsc;
 
 use crate::messages::address::Address;

@@ -2,10 +2,10 @@
 //! treat both alike. Their stored records do not change.
 
 use bytes::Bytes;
+use kontiki_base::{Error, batch};
 use kontiki_records::Header;
 use kontiki_shards::leader_read::{ReadContext, StorageResult, deleted_error};
 use kontiki_shards::wire::DeliveredMessage;
-use kontiki_shards::{Error, batch};
 use kontiki_state::queue::read as rows;
 use kontiki_storage::View;
 use kontiki_storage::id::{Offset, PartitionId};

@@ -5,14 +5,15 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kontiki_base::batch::STORED_LIMITS;
+use kontiki_base::{Code, Error};
 use kontiki_raft::Shard;
 use kontiki_records::{BatchBuilder, Decompressor};
-use kontiki_shards::batch::STORED_LIMITS;
+use kontiki_shards::Node;
 use kontiki_shards::leader_read::{
     OpenBatch, ReadAhead, ReadContext, StorageResult, deleted_error,
 };
 use kontiki_shards::wire::DeliveredMessage;
-use kontiki_shards::{Code, Error, Node};
 use kontiki_state::partition::read::Batch;
 use kontiki_state::queue::{Grant, read as rows};
 use kontiki_storage::View;

@@ -3,11 +3,11 @@
 use std::pin::pin;
 use std::time::Duration;
 
+use kontiki_base::{Code, Error, Kind};
 use kontiki_shards::leader_read::{ReadContext, ReadOutput};
 use kontiki_shards::outbox::release_if_slow;
 use kontiki_shards::standing::{Credit, DeliverySender};
 use kontiki_shards::wire::Response;
-use kontiki_shards::{Code, Error, Kind};
 use kontiki_storage::id::PartitionId;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 

@@ -10,8 +10,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
+use kontiki_base::object_metrics::{Exported, encode_omitted, top};
 use kontiki_raft::Shard;
-use kontiki_shards::object_metrics::{Exported, encode_omitted, top};
 use kontiki_state::catalog::Catalog;
 use kontiki_state::partition::read as partitions;
 use kontiki_state::queue::{QueueState, Totals, read as rows};

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use kontiki_shards::discards::RECENT;
-use kontiki_shards::object_metrics::top;
+use kontiki_base::discards::RECENT;
+use kontiki_base::object_metrics::top;
 use kontiki_state::queue::{Action, SettleOutcome};
 use kontiki_storage::id::PartitionId;
 use prometheus_client::metrics::counter::Counter;

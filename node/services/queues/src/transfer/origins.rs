@@ -4,7 +4,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use kontiki_shards::{Error, boxed};
+use kontiki_base::Error;
+use kontiki_shards::boxed;
 
 use crate::messages::origin::origin;
 use crate::messages::receipt::offset_of;

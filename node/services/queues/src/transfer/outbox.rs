@@ -24,8 +24,9 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
+use kontiki_base::{Code, Error, Kind};
 use kontiki_raft::Shard;
-use kontiki_shards::{Code, Error, Kind, is_ready_leader};
+use kontiki_shards::is_ready_leader;
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::partition::moves::Stage;
 use kontiki_state::partition::read as partitions;

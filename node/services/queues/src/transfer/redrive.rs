@@ -8,10 +8,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kontiki_shards::filters::ScanFilter;
-use kontiki_shards::options::bounds;
+use kontiki_base::options::bounds;
+use kontiki_base::{Backoff, Code, Error, Kind, NameFilter};
 use kontiki_shards::wire::call;
-use kontiki_shards::{Backoff, Code, Error, Kind, NameFilter, Node, PartitionLocation, boxed};
+use kontiki_shards::{Node, PartitionLocation, ScanFilter, boxed};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::filter::FilterText;
 pub use kontiki_state::filter::Language;

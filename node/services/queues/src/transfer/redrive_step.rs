@@ -6,14 +6,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kontiki_base::filters::{self, NamedHeaders, YieldBudget};
+use kontiki_base::headers::properties::plain_copies;
+use kontiki_base::options::bounds;
+use kontiki_base::{Code, Error, Kind, NameFilter};
 use kontiki_filter::{Evaluation, Meta};
 use kontiki_raft::Shard;
 use kontiki_records::Header;
-use kontiki_shards::filters::{self, NamedHeaders, ScanFilter, YieldBudget};
-use kontiki_shards::headers::properties::plain_copies;
-use kontiki_shards::options::bounds;
+use kontiki_shards::ScanFilter;
 use kontiki_shards::validation::{Validation, without_index};
-use kontiki_shards::{Code, Error, Kind, NameFilter};
 use kontiki_state::queue::{
     Command, QueueSettings, RedriveMove, RedriveProgress, RedriveSpec, RedriveStatus, RedriveStep,
     RedriveTask, Reply, read as rows, redrive_limits as limits,
@@ -403,7 +404,7 @@ pub async fn evaluate_filter(
 
 #[cfg(test)]
 mod tests {
-    use kontiki_shards::filters::counting_yields;
+    use kontiki_base::filters::counting_yields;
 
     use super::*;
 

@@ -1,8 +1,8 @@
 //! Redrives whose target is full. The target's state machine rejects their messages, which are then
 //! parked in the source queue until they fit or the redrive is canceled.
 
+use kontiki_base::{Error, Kind};
 use kontiki_raft::{DamagedBatch, Shard};
-use kontiki_shards::{Error, Kind};
 use kontiki_state::accounting;
 use kontiki_state::queue::{RedriveStatus, RedriveTask, Transfer, read as rows};
 use kontiki_storage::id::PartitionId;

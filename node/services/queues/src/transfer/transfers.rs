@@ -15,8 +15,9 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use kontiki_base::{Backoff, Error};
 use kontiki_raft::Shard;
-use kontiki_shards::{Backoff, Error, check_corruption};
+use kontiki_shards::check_corruption;
 use kontiki_state::queue::read as rows;
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::time::Instant;
@@ -412,7 +413,7 @@ impl ParkedTargets {
 
 #[cfg(test)]
 mod tests {
-    use kontiki_shards::{Code, Kind};
+    use kontiki_base::{Code, Kind};
 
     use super::*;
 

@@ -1,8 +1,8 @@
 //! Collects the ids by which messages can be found in a tracked queue, other than their own.
 
+use kontiki_base::Error;
+use kontiki_base::batch::Record;
 use kontiki_records::Header;
-use kontiki_shards::Error;
-use kontiki_shards::batch::Record;
 use kontiki_state::queue::QueueSettings;
 use kontiki_state::queue::tracking::{Alias, Aliases, alias_of, native_alias, sqs_alias};
 use kontiki_storage::id::{Offset, PartitionId};

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use kontiki_shards::batch::Record;
+use kontiki_base::batch::Record;
+use kontiki_base::{Claim, Error, Options, Share};
+use kontiki_shards::PartitionLocation;
 use kontiki_shards::batcher::{BatchItem, BatchedCall, Batcher, Response, Size};
-use kontiki_shards::{Claim, Error, Options, PartitionLocation, Share};
 use kontiki_state::queue::tracking::Aliases;
 use kontiki_state::queue::{self, Attributes, FailureReport, Settlement};
 use tokio::sync::oneshot;

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 
-use kontiki_shards::Error;
+use kontiki_base::Error;
 use kontiki_state::queue::{QueueSettings, Scope};
 use kontiki_storage::id::PartitionId;
 

@@ -8,11 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kontiki_base::batch::Record;
+use kontiki_base::options::bounds;
+use kontiki_base::{Claim, Error, Kind, batch};
 use kontiki_records::{BatchBuilder, Header};
-use kontiki_shards::batch::Record;
-use kontiki_shards::options::bounds;
+use kontiki_shards::PartitionLocation;
 use kontiki_shards::validation::Validation;
-use kontiki_shards::{Claim, Error, Kind, PartitionLocation, batch};
 use kontiki_state::partition::Append;
 use kontiki_state::queue::tracking::Aliases;
 use kontiki_state::queue::{

@@ -6,8 +6,9 @@ use std::sync::Arc;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
+use kontiki_base::{Code, Error, Kind, Options};
 use kontiki_shards::batcher::{BatchedCall, Batcher, Size, Window};
-use kontiki_shards::{Code, Error, Kind, Options, PartitionLocation, ProposeOptions};
+use kontiki_shards::{PartitionLocation, ProposeOptions};
 use kontiki_state::catalog::{Catalog, FeatureLevel};
 use kontiki_state::queue::{
     self, CLASS_BYTES_MAX, Command, ERROR_BYTES_MAX, FailureReport, Reply, Settlement, is_class,

@@ -2,8 +2,9 @@
 //! uses them, because it proposes the commands itself.
 
 use bytes::Bytes;
-pub use kontiki_shards::batch::BATCH_BYTES;
-use kontiki_shards::{Error, PartitionLocation, batch};
+pub use kontiki_base::batch::BATCH_BYTES;
+use kontiki_base::{Error, batch};
+use kontiki_shards::PartitionLocation;
 use kontiki_state::partition::BatchHeader;
 use kontiki_state::queue::{Action, Enqueue, EnqueueReply, QueueSettings, SettleOutcome};
 

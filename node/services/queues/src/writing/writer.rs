@@ -9,7 +9,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use kontiki_shards::{Admission, Code, Error, Kind, PartitionLocation, ProposeOptions, Retries};
+use kontiki_base::{Code, Error, Kind};
+use kontiki_shards::{Admission, PartitionLocation, ProposeOptions, Retries};
 use kontiki_state::queue::{Command, EnqueueReply, Predecessor, Reply, Write, WriteOnce};
 use tokio::time::{Instant, sleep};
 

@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::stream::{StreamExt as _, iter};
+use kontiki_base::{Code, Error, Kind};
 use kontiki_shards::wire::call;
-use kontiki_shards::{Code, Error, Kind, RetryPolicy, boxed};
+use kontiki_shards::{RetryPolicy, boxed};
 use kontiki_state::Rejection;
 use kontiki_state::catalog::{
     Catalog, Command, MoveCommand, MoveOutcome, PARTITION_MOVES_MAX, PartitionMove,

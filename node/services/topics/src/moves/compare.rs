@@ -1,9 +1,10 @@
 //! Compares a partition with the rows that earlier attempts have left on its target. The copy
 //! itself is thus the only record of a move's progress.
 
+use kontiki_base::Error;
+use kontiki_shards::boxed;
 use kontiki_shards::leader_read::{ReadContext, ReadOutput};
 use kontiki_shards::wire::{DigestQuery, RangeDigest, Response};
-use kontiki_shards::{Error, boxed};
 use kontiki_state::Rejection;
 use kontiki_state::partition::moves::{Stage, digest_rows};
 use kontiki_state::partition::read;

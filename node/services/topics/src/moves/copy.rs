@@ -8,11 +8,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use kontiki_base::Error;
+use kontiki_base::memory::Share;
+use kontiki_shards::Routing;
 use kontiki_shards::leader_read::{ReadAhead, ReadContext};
-use kontiki_shards::memory::Share;
 use kontiki_shards::moves::{ChangedKeys, Tracking};
 use kontiki_shards::wire::DigestQuery;
-use kontiki_shards::{Error, Routing};
 use kontiki_state::partition::moves::{ChangedRow, Changes, ClearedRange, Step};
 use kontiki_state::partition::{PartitionState, Reply, decode_batch};
 use kontiki_storage::Family;

@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use kontiki_base::{Error, Tasks};
 use kontiki_raft::Shard;
-use kontiki_shards::{Error, Node, Routing, Tasks, check_corruption, while_leader};
+use kontiki_shards::{Node, Routing, check_corruption, while_leader};
 use kontiki_state::catalog::{Catalog, MoveCommand, MoveOutcome, PartitionMove};
 use kontiki_state::partition::moves::{Stage, Step};
 use kontiki_state::partition::read;

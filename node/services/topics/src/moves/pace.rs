@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use kontiki_shards::Error;
+use kontiki_base::Error;
 
 use super::source::conflict;
 

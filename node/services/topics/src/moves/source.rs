@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use kontiki_base::{Code, Error};
 use kontiki_raft::Shard;
 use kontiki_shards::leader_read::ReadContext;
-use kontiki_shards::{Code, Error, Node, Routing};
+use kontiki_shards::{Node, Routing};
 use kontiki_state::Rejection;
 use kontiki_state::catalog::{MoveCommand, MoveOutcome, PartitionMove};
 use kontiki_state::mutant::{self, Mutant};

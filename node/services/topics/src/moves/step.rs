@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use kontiki_base::{Backoff, Error};
 use kontiki_shards::wire::{DigestQuery, RangeDigest, call};
-use kontiki_shards::{Backoff, Error, Node, ProposeOptions, Retries, Routing};
+use kontiki_shards::{Node, ProposeOptions, Retries, Routing};
 use kontiki_state::catalog::{self, MoveCommand, PartitionMove};
 use kontiki_state::partition::moves::Step;
 use kontiki_state::partition::{Command, Reply};

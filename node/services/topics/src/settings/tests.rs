@@ -1,7 +1,7 @@
 //! Tests of parsing and formatting topic settings.
 
 use super::*;
-use kontiki_shards::{Code, Kind};
+use kontiki_base::{Code, Kind};
 use kontiki_state::settings::{
     CleanupPolicy, Compression, CompressionPolicy, Durability, Ratio, TimestampType, Unit,
 };

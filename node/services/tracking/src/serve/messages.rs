@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use kontiki_base::Error;
 use kontiki_queues::messages::receipt::Ids;
 use kontiki_records::RecordRef;
-use kontiki_shards::Error;
 use kontiki_shards::leader_read::StorageResult;
 use kontiki_state::partition::read::Batch;
 use kontiki_state::queue::tracking::{self, Alias, Bucket, Step, StepKind, Track};

@@ -1,6 +1,6 @@
 //! Finds the positions that a shard's groups and subscriptions have in some partitions.
 
-use kontiki_shards::Error;
+use kontiki_base::Error;
 use kontiki_shards::leader_read::StorageResult;
 use kontiki_state::group::{TopicPartition, read as groups};
 use kontiki_state::partition::{PositionKey, read};

@@ -2,9 +2,9 @@
 
 use std::collections::VecDeque;
 
+use kontiki_base::Error;
 use kontiki_events::event::{self, NewEvent};
 use kontiki_records::RecordRef;
-use kontiki_shards::Error;
 use kontiki_state::partition::PartitionState;
 use kontiki_state::partition::events::read::EventIndex;
 use kontiki_state::partition::read::{self, Batch};

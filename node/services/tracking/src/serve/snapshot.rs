@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use kontiki_base::Error;
+use kontiki_base::batch::STORED_LIMITS;
 use kontiki_records::{Decompressor, RecordRef};
-use kontiki_shards::Error;
-use kontiki_shards::batch::STORED_LIMITS;
 use kontiki_shards::leader_read::{ReadContext, StorageResult};
 use kontiki_state::partition::PartitionState;
 use kontiki_state::partition::read::{self, Batch};

@@ -1,6 +1,6 @@
 //! Tests of splitting a unit of work into parts and pieces.
 
-use kontiki_shards::batch::{self, Record};
+use kontiki_base::batch::{self, Record};
 use kontiki_state::queue::{Enqueue, StageSettle};
 use kontiki_storage::id::PartitionId;
 

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kontiki_base::Error;
 use kontiki_queues::staging::{BATCH_BYTES, Destination, bytes_of};
 use kontiki_queues::{MESSAGES_MAX, NewMessage};
-use kontiki_shards::{Error, Node, PartitionLocation};
+use kontiki_shards::{Node, PartitionLocation};
 use kontiki_state::partition::{Append, BatchHeader};
 use kontiki_state::queue::ConsumerWakeup;
 use kontiki_state::transaction::Write;

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 use std::sync::Arc;
 
+use kontiki_base::{Code, Error, Kind, Share};
 use kontiki_events::UnitAppend;
 use kontiki_events::request::Append;
 use kontiki_groups::coordinator::Committer;
@@ -14,7 +15,6 @@ use kontiki_queues::exchanges::{Publication, PublishOutcome};
 use kontiki_queues::staging::{bytes_of, check_count, destination, unknown_queue};
 use kontiki_queues::{NewMessage, Settle};
 use kontiki_shards::validation::Validation;
-use kontiki_shards::{Code, Error, Kind, Share};
 use kontiki_state::catalog::host;
 use kontiki_state::group::{Expected, StageOffsets};
 use kontiki_state::queue::{Action, StageSettle};

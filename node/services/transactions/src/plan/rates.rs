@@ -1,7 +1,7 @@
 //! Counts the messages of a unit of work toward the `send_rate_max` of their queues.
 
+use kontiki_base::Error;
 use kontiki_queues::staging::RateDemand;
-use kontiki_shards::Error;
 
 use super::subject::Subject;
 use crate::Transactions;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use kontiki_base::{Code, Error, Kind};
 use kontiki_queues::NewMessage;
-use kontiki_shards::{Code, Error, Kind};
 
 use crate::unit::{UNIT_BYTES_MAX, UnitWrite};
 

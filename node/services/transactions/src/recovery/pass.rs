@@ -8,9 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
+use kontiki_base::Code;
 use kontiki_raft::Shard;
 use kontiki_shards::leader_read::StorageResult;
-use kontiki_shards::{Code, check_corruption, is_ready_leader};
+use kontiki_shards::{check_corruption, is_ready_leader};
 use kontiki_state::mutant::{self, Mutant};
 use kontiki_state::transaction::{Decider, Step, StepReply, Transaction, read};
 use kontiki_storage::id::ShardId;

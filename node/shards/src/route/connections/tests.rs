@@ -2,10 +2,10 @@
 
 use std::sync::atomic::AtomicUsize;
 
+use kontiki_base::Kind;
 use tonic::transport::Endpoint;
 
 use super::*;
-use crate::error::Kind;
 
 const NODE: NodeId = NodeId(2);
 const ADDRESS: &str = "two:1";

@@ -3,10 +3,10 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::task::{Wake, Waker};
 
+use kontiki_base::batch::Record;
 use kontiki_state::queue::{Enqueue, Origin};
 
 use super::*;
-use crate::batch::Record;
 
 #[derive(Default)]
 struct WakeCounter(AtomicU32);
@@ -91,7 +91,7 @@ fn a_refusal_that_will_be_retried_ends_its_round() {
 #[test]
 fn only_a_transfer_from_a_purged_queue_is_rejected() {
     let records = [Record { key: None, value: None, headers: Vec::new(), timestamp_ms: 1 }];
-    let (header, _) = crate::batch::build_for_transfer(records.iter()).unwrap();
+    let (header, _) = kontiki_base::batch::build_for_transfer(records.iter()).unwrap();
     let rejection = |source: Option<u64>| {
         let origin = source.map(PartitionId).map(|queue| Origin {
             queue,

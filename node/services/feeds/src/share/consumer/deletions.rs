@@ -7,10 +7,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use kontiki_base::discards::Reason;
+use kontiki_base::options::bounds;
 use kontiki_log::offsets::{OffsetSpec, Query};
 use kontiki_queues::Action;
-use kontiki_shards::discards::Reason;
-use kontiki_shards::options::bounds;
 use kontiki_shards::{Routing, boxed};
 use kontiki_state::group::TopicPartition;
 use tokio::time::Instant;

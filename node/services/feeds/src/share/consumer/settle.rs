@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use kontiki_base::{Code, Error, Kind};
 use kontiki_queues::{Action, MESSAGES_MAX, Settle};
-use kontiki_shards::{Code, Error, Kind, boxed};
+use kontiki_shards::boxed;
 use kontiki_state::group::TopicPartition;
 use tokio::time::sleep;
 

@@ -1,6 +1,6 @@
 //! Tests that filter evaluation yields to other tasks and respects its time limit.
 
-use kontiki_shards::filters::counting_yields;
+use kontiki_base::filters::counting_yields;
 
 use super::*;
 

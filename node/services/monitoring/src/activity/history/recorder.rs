@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join};
+use kontiki_base::NameFilter;
 use kontiki_cluster::Cluster;
-use kontiki_shards::NameFilter;
 use tokio::time::{Instant, sleep};
 
 use super::rows::Round;

@@ -1,6 +1,6 @@
 //! Tests of automatic deletion, and of the registry's limits.
 
-use kontiki_shards::Kind;
+use kontiki_base::Kind;
 use kontiki_storage::id::{PartitionId, ShardId};
 
 use super::*;

@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kontiki_shards::{Code, Error, Kind};
+use kontiki_base::{Code, Error, Kind};
 use kontiki_state::partition::read as partitions;
 use kontiki_state::queue::{Command, Demand, read as rows};
 use kontiki_state::{Rejection, shard};

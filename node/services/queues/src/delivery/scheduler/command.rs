@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kontiki_shards::Error;
+use kontiki_base::Error;
 use kontiki_shards::outbox::{Reservation, full_link_error};
 use kontiki_state::queue::{Acquire, ConsumerWakeup, Grant};
 use tokio::time::Instant;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
-use kontiki_shards::Error;
+use kontiki_base::Error;
 use kontiki_shards::outbox::{Flow, Reservation};
 use kontiki_state::queue::{Acquire, Grant};
 use tokio::time::Instant;

@@ -1,7 +1,7 @@
 use std::sync::Arc;
 
+use kontiki_base::filters::counting_yields;
 use kontiki_filter::limits::COST_LIMIT_MIN;
-use kontiki_shards::filters::counting_yields;
 use kontiki_state::catalog::{BindingId, Route};
 use kontiki_state::filter::{FilterText, Language, PatternSyntax};
 

@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
+use kontiki_base::{Code, Error, Kind};
 use kontiki_raft::Shard;
-use kontiki_shards::{Code, Error, Kind};
 use kontiki_state::queue::read::{self as rows, ParkedRow};
 use kontiki_state::queue::{Command, DropReason, ParkedRange, Reply};
 use kontiki_storage::id::PartitionId;

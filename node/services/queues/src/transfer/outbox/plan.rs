@@ -4,13 +4,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kontiki_base::batch::{BATCH_BYTES, Record};
+use kontiki_base::filters::{self, YieldBudget};
+use kontiki_base::{Code, Error};
 use kontiki_records::{BatchBuilder, Header};
-use kontiki_shards::batch::BATCH_BYTES;
-use kontiki_shards::batch::Record;
-use kontiki_shards::filters::{self, YieldBudget};
 use kontiki_shards::leader_read::lost_messages;
 use kontiki_shards::wire::DeliveredMessage;
-use kontiki_shards::{Code, Error, Node, PartitionLocation, ProposeOptions};
+use kontiki_shards::{Node, PartitionLocation, ProposeOptions};
 use kontiki_state::queue::{Transfer, read as rows};
 use kontiki_state::{partition, shard};
 use kontiki_storage::id::{Offset, PartitionId, TopicId};

@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use kontiki_base::Error;
 use kontiki_raft::Shard;
-use kontiki_shards::Error;
 use kontiki_shards::leader_read::{ReadContext, ReadOutput};
 use kontiki_shards::wire::Response;
 use kontiki_state::queue::read::{self as rows, ParkedRow};

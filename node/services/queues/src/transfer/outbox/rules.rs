@@ -1,7 +1,7 @@
 //! The dead-letter rules of queues that were declared over AMQP. They follow RabbitMQ where the
 //! native rules differ, and the gateway selects them with labels.
 
-pub use kontiki_shards::dead_letter_targets::EMPTY_KEY_LABEL;
+pub use kontiki_base::dead_letter_targets::EMPTY_KEY_LABEL;
 use kontiki_state::queue::QueueSettings;
 
 use crate::messages::path::Path;

@@ -6,9 +6,10 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, StreamExt as _};
+use kontiki_base::trace::{MessageSpan, Operation};
+use kontiki_base::{Error, Kind, batch};
 use kontiki_records::BatchBuilder;
-use kontiki_shards::trace::{MessageSpan, Operation};
-use kontiki_shards::{Error, Kind, PartitionLocation, batch};
+use kontiki_shards::PartitionLocation;
 use kontiki_state::queue::tracking::{self, Aliases, Bucket};
 use kontiki_state::queue::{
     Attributes, Command, DropReason, Enqueue, Origin, ParkedRange, Reply, Shared, SparseRange,

@@ -12,7 +12,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use kontiki_shards::Options;
+use kontiki_base::Options;
 use kontiki_shards::batcher::{BatchedCall, Batcher, Size, Window};
 use kontiki_state::queue::Predecessor;
 use tokio::time::Instant;

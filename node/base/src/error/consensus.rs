@@ -4,8 +4,7 @@ use kontiki_raft::{ProposeError, ReadError};
 use kontiki_state::codec::Undecodable;
 use kontiki_storage::id::ShardId;
 
-use super::{Code, Error, Kind};
-use crate::route::QuorumShortfall;
+use super::{Code, Error, Kind, QuorumShortfall};
 
 /// The retry delay suggested to a client when the disk is full.
 const DISK_FULL_RETRY_MS: u32 = 5_000;

@@ -44,7 +44,7 @@ impl Error {
     }
 
     /// Returns the error for a node whose cluster has not reached the floor of feature levels.
-    pub(crate) fn upgrade_waiting() -> Self {
+    pub fn upgrade_waiting() -> Self {
         let detail = "the cluster is upgrading the data of an older release: wait, or run `kontiki \
                       cluster health` to see which nodes it waits for";
         Self { detail: detail.to_owned(), ..Self::not_ready() }

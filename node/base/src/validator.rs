@@ -1,5 +1,5 @@
 //! The interface through which the schema registry validates values, so that the services that
-//! write them do not depend on the schema libraries. Services use [`crate::validation`].
+//! write them do not depend on the schema libraries. Services use `Validation` in `shards`.
 
 use std::sync::Arc;
 

@@ -10,11 +10,13 @@ use kontiki_storage::id::NodeId;
 
 mod code;
 mod consensus;
+mod quorum;
 mod rejection;
 mod restoring;
 mod wire;
 
 pub use code::Code;
+pub use quorum::QuorumShortfall;
 
 /// The category of an error, which determines what a caller may do next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -119,7 +119,8 @@ impl Discards {
         found
     }
 
-    pub(crate) fn register(&self, broker: &mut Registry) {
+    /// Registers the counts in `broker`, the broker's sub-registry.
+    pub fn register(&self, broker: &mut Registry) {
         // Prometheus sees no increase in a series that begins with its first discard.
         let counted = Reason::ALL.into_iter().filter(|it| *it != Reason::SubscriptionMissed);
         counted.for_each(|reason| self.count(reason, 0));

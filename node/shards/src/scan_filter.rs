@@ -1,14 +1,13 @@
 //! The filter of a scan or redrive. It sees values as the console shows them: decoded with their
 //! schemas.
 
+use kontiki_base::filters::{compile_for_scan, message_bytes, run};
+use kontiki_base::validator::Decoder;
+use kontiki_base::{Code, Error, Kind, NameFilter};
 use kontiki_filter::{Evaluation, Filter, Headers, Message, Meta};
 use kontiki_state::filter::FilterText;
 
-use super::{compile_for_scan, message_bytes, run};
-use crate::error::{Code, Error, Kind};
-use crate::name_filter::NameFilter;
 use crate::node::Node;
-use crate::validator::Decoder;
 
 /// Filters that must all match, and the decoder of the messages that they examine.
 pub struct ScanFilter {

@@ -65,13 +65,13 @@ impl<T: Send + 'static> Tasks<T> {
 /// Reports the panics of tasks that start on demand, such as a queue's dispatcher. Unlike those of
 /// [`Tasks`], they are not aborted, so they can still answer their requests during shutdown.
 #[derive(Clone, Default)]
-pub(crate) struct Supervisor {
+pub struct Supervisor {
     first_panic: watch::Sender<Option<String>>,
 }
 
 impl Supervisor {
     /// Starts a task. It is not registered, because some start for each batch.
-    pub(crate) fn spawn(
+    pub fn spawn(
         &self,
         name: &'static str,
         task: impl Future<Output = ()> + Send + 'static,
@@ -95,7 +95,7 @@ impl Supervisor {
     }
 
     /// Waits until a task has panicked, and resumes its panic.
-    pub(crate) async fn run(&self) {
+    pub async fn run(&self) {
         let mut panics = self.first_panic.subscribe();
         let first = panics.wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
         resume_unwind(Box::new(first.expect("the supervisor holds the sender")))
@@ -103,7 +103,7 @@ impl Supervisor {
 }
 
 /// Starts a task that completes one request. As in the request's handler, a panic fails only that
-/// request. If other requests depend on the task, use [`Node::spawn`](crate::Node::spawn).
+/// request. If other requests depend on the task, use `Node::spawn`.
 pub fn spawn_for_request<T: Send + 'static>(
     task: impl Future<Output = T> + Send + 'static,
 ) -> JoinHandle<T> {

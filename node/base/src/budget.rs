@@ -16,15 +16,18 @@ impl Budget {
         Arc::new(Self { used: AtomicUsize::new(0), limit })
     }
 
-    pub(crate) fn used(&self) -> usize {
+    /// Returns the number of reserved bytes.
+    pub fn used(&self) -> usize {
         self.used.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn limit(&self) -> usize {
+    /// Returns the limit in bytes.
+    pub fn limit(&self) -> usize {
         self.limit
     }
 
-    pub(crate) fn is_half_free(&self) -> bool {
+    /// Whether at most half of the limit is reserved.
+    pub fn is_half_free(&self) -> bool {
         self.used() <= self.limit / 2
     }
 
@@ -48,7 +51,7 @@ pub struct Share {
 impl Share {
     /// Raises the reservation to `bytes` if it is smaller. Returns `false` and changes nothing if
     /// that exceeds the limit. The budget's only reservation may have any size.
-    pub(crate) fn try_grow_to(&mut self, bytes: usize) -> bool {
+    pub fn try_grow_to(&mut self, bytes: usize) -> bool {
         let more = bytes.saturating_sub(self.bytes);
         let before = self.budget.used.fetch_add(more, Ordering::AcqRel);
         let fits = more == 0 || before == self.bytes || before + more <= self.budget.limit;

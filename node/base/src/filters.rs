@@ -1,7 +1,6 @@
 //! Compiles the filters and patterns of bindings, subscriptions and redrives, and limits how long
 //! their evaluation may occupy a thread.
 
-mod scan;
 mod thread;
 
 use kontiki_filter::limits::COST_LIMIT_MIN;
@@ -10,7 +9,6 @@ use kontiki_records::Header;
 use kontiki_routing::Syntax;
 use kontiki_state::filter::{FilterText, Language, PatternSyntax};
 
-pub use self::scan::ScanFilter;
 pub use self::thread::{message_bytes, run};
 use crate::error::{Code, Error, Kind};
 

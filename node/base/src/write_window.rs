@@ -80,12 +80,12 @@ impl WriteWindow {
     }
 
     /// Returns the recent latency of writes that wait behind others; zero if there are none.
-    pub(crate) fn loaded_latency(&self) -> Duration {
+    pub fn loaded_latency(&self) -> Duration {
         if self.in_flight.used() == 0 { Duration::ZERO } else { self.loaded_latency }
     }
 
     /// Whether writes wait longer than the target.
-    pub(crate) fn is_slow(&self) -> bool {
+    pub fn is_slow(&self) -> bool {
         self.loaded_latency() > QUEUE_TARGET
     }
 
