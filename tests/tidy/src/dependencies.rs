@@ -8,7 +8,7 @@ use crate::repository::TextFile;
 /// The workspace's crates without the prefix `kontiki-`, from the lowest layer to the highest. A
 /// crate may depend on its own layer and those below it, also in its tests.
 const LAYERS: &[&[&str]] = &[
-    &["platform"],
+    &["lock", "platform"],
     &["boxed", "checks", "encryption", "filter", "formats", "proto", "records", "routing", "text"],
     CLIENTS,
     &["storage"],

@@ -15,6 +15,7 @@ use super::text;
 use super::traces::Traces;
 use crate::config::log_filter::{FilterError, filter};
 use crate::config::{LogFormat, TelemetryOptions};
+use crate::exit::Exit;
 
 static PANICS: AtomicU64 = AtomicU64::new(0);
 static UNDERFLOWS: AtomicU64 = AtomicU64::new(0);
@@ -66,6 +67,7 @@ impl Telemetry {
         let (traces, warnings) = Traces::start(options, node, &|name| std::env::var_os(name));
         subscriber(lines, filter, traces.as_ref()).try_init()?;
         log_panics();
+        kontiki_lock::on_panic(exit_after_panic_under_lock);
         kontiki_broker::accounting::report_to(log_underflow);
         for warning in warnings {
             tracing::warn!("{warning}");
@@ -122,6 +124,8 @@ pub fn install_for_commands() {
     let lines = text::layer(std::io::stderr, std::io::stderr().is_terminal()).with_filter(filter);
     // Fails only in tests, which install a subscriber more than once.
     let _ = tracing_subscriber::registry().with(lines).try_init();
+    // Some commands, such as `recover`, run the code of a node.
+    kontiki_lock::on_panic(exit_after_panic_under_lock);
 }
 
 /// Counts an accounting underflow. Logs ever fewer of them, because each message can cause one.
@@ -145,14 +149,46 @@ fn log_panics() {
     }));
 }
 
+/// Exits without a graceful shutdown, which might use the data that the panic left half changed.
+fn exit_after_panic_under_lock() {
+    let status = Exit::Fault.code();
+    tracing::error!(status, "a task panicked while it held a lock, exiting");
+    std::process::exit(status.into());
+}
+
 #[cfg(test)]
 mod tests {
     use std::ffi::OsString;
+    use std::process::Command;
 
     use kontiki_broker::trace::{MessageSpan, Operation, SpanBudget};
     use tracing::Level;
 
     use super::*;
+
+    /// Runs itself again in a child process, where a task panics with a lock held.
+    #[tokio::test]
+    async fn a_panic_under_a_lock_ends_the_process() {
+        const IS_CHILD: &str = "TEST_PANIC_UNDER_LOCK";
+        if std::env::var_os(IS_CHILD).is_some() {
+            let _telemetry = Telemetry::install(&TelemetryOptions::default(), 1).unwrap();
+            let task = tokio::spawn(async {
+                let mutex = kontiki_lock::Mutex::new(());
+                let _guard = mutex.lock();
+                panic!("injected");
+            });
+            let _: Result<(), _> = task.await;
+            return;
+        }
+        let child = Command::new(std::env::current_exe().unwrap())
+            .arg("a_panic_under_a_lock_ends_the_process")
+            .env(IS_CHILD, "1")
+            .output()
+            .unwrap();
+        let log = String::from_utf8_lossy(&child.stderr);
+        assert_eq!(child.status.code(), Some(22), "{log}");
+        assert!(log.contains("injected") && log.contains("while it held a lock"), "{log}");
+    }
 
     #[test]
     fn without_an_exporter_no_log_level_enables_message_spans() {
