@@ -18,9 +18,10 @@ mod report;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use kontiki_lock::Mutex;
 use kontiki_proto::node::ClockReading;
 use kontiki_storage::id::NodeId;
 use tokio::time::Instant;
@@ -112,10 +113,6 @@ impl Clocks {
         })
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, ClockState> {
-        self.state.lock().expect("nothing panics under this lock")
-    }
-
     /// Converts an instant to milliseconds on the monotonic clock.
     fn monotonic_ms(&self, at: Instant) -> i64 {
         let since = at.saturating_duration_since(self.origin);
@@ -131,7 +128,8 @@ impl Clocks {
     /// fewer readings, the earliest one. A minority cannot move this time into the future.
     pub(crate) fn quorum_wall_ms(&self) -> i64 {
         let now = self.monotonic_ms(Instant::now());
-        let ClockSamples { walls, quorum, .. } = self.collect_samples(&self.lock(), now, STALE_MS);
+        let ClockSamples { walls, quorum, .. } =
+            self.collect_samples(&self.state.lock(), now, STALE_MS);
         let earliest = || walls.iter().map(|wall| wall.at_ms).fold(self.wall_ms(), i64::min);
         quorum_lower_bound(&walls, quorum).unwrap_or_else(earliest)
     }
@@ -187,14 +185,14 @@ impl Clocks {
     /// Adds nodes whose clocks count toward the majority. Never removes any: the list may come from
     /// a stale catalog, and too few members would make the quorum too small.
     pub(crate) fn add_members(&self, members: impl Iterator<Item = NodeId>) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.members.extend(members);
         self.refresh(&mut state);
     }
 
     /// Replaces the member list with the complete set of cluster nodes.
     pub(crate) fn set_members(&self, members: impl Iterator<Item = NodeId>) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.members = members.collect();
         let ClockState { members, peers, .. } = &mut *state;
         peers.retain(|peer, _| members.contains(peer));
@@ -217,7 +215,7 @@ impl Clocks {
             time: response.time_ms.map(read),
             received_ms: now,
         };
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if !state.members.contains(&peer) {
             return;
         }
@@ -266,7 +264,7 @@ impl Clocks {
 
     /// Corrects the cluster time and logs clocks that became wrong or recovered.
     pub(crate) fn tick(&self) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         self.correct(&mut state);
         self.detect_step(&state);
         let time = self.time_ms();
@@ -284,7 +282,7 @@ impl Clocks {
     /// on. Empty until the cluster has agreed.
     pub(crate) fn offsets(&self) -> Vec<ClockOffset> {
         let time = self.time_ms();
-        time.map_or_else(Vec::new, |time| self.offsets_from(&self.lock(), time))
+        time.map_or_else(Vec::new, |time| self.offsets_from(&self.state.lock(), time))
     }
 
     fn offsets_from(&self, state: &ClockState, time_ms: i64) -> Vec<ClockOffset> {

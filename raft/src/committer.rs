@@ -10,9 +10,10 @@
 mod bulk;
 mod journal;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use kontiki_lock::Mutex;
 use kontiki_storage::engine::Engine;
 use kontiki_storage::journaled::AppendedPayload;
 use kontiki_storage::payload::Payloads;
@@ -109,20 +110,16 @@ pub struct CompletionQueue(Arc<Mutex<Vec<Completion>>>);
 impl CompletionQueue {
     /// Notifies the callers of all finished writes that are queued.
     pub fn deliver(&self) {
-        let all = std::mem::take(&mut *self.lock());
+        let all = std::mem::take(&mut *self.0.lock());
         complete(all);
     }
 
     /// Queues notifications of finished writes. Returns whether the queue was empty before.
     fn enqueue(&self, completions: Vec<Completion>) -> bool {
-        let mut all = self.lock();
+        let mut all = self.0.lock();
         let first = all.is_empty();
         all.extend(completions);
         first
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, Vec<Completion>> {
-        self.0.lock().expect("nothing panics under this lock")
     }
 }
 

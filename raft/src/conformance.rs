@@ -5,10 +5,11 @@
 //! flushed. It passes snapshots whole, so the adapter splits each into parts.
 
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::Stream;
+use kontiki_lock::Mutex;
 use kontiki_storage::engine::Engine;
 use kontiki_storage::id::{ReplicaId, ShardId};
 use kontiki_storage::key::Space;

@@ -10,10 +10,11 @@ mod task;
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use kontiki_lock::Mutex;
 use kontiki_storage::Error;
 use kontiki_storage::id::{PartitionId, SegmentId, ShardId};
 use kontiki_storage::payload::{
@@ -103,12 +104,8 @@ impl DamageMonitor {
         Arc::new(Self { store, records, found: Notify::new(), peers, repairer: OnceLock::new() })
     }
 
-    fn records(&self) -> MutexGuard<'_, Records> {
-        self.records.lock().expect("nothing panics under this lock")
-    }
-
     fn record(&self, location: PayloadLocation, damage: Damage) {
-        let records = &mut *self.records();
+        let records = &mut *self.records.lock();
         if records.damaged.len() < RECORDS_MAX || records.damaged.contains_key(&location) {
             records.damaged.insert(location, damage);
         } else {
@@ -118,7 +115,7 @@ impl DamageMonitor {
 
     /// Records a damaged payload unless it is known, and returns whether it is new.
     fn record_new(&self, location: PayloadLocation) -> bool {
-        let is_new = !self.records().damaged.contains_key(&location);
+        let is_new = !self.records.lock().damaged.contains_key(&location);
         if is_new {
             self.record(location, Damage::default());
             self.found.notify_one();
@@ -127,7 +124,7 @@ impl DamageMonitor {
     }
 
     fn record_repair(&self, from: PayloadLocation, to: PayloadLocation) {
-        let repaired = &mut self.records().repaired;
+        let repaired = &mut self.records.lock().repaired;
         if repaired.len() >= RECORDS_MAX {
             repaired.pop_first();
         }
@@ -137,7 +134,7 @@ impl DamageMonitor {
     /// Reads a payload, or its repaired copy, without recording a failure.
     fn try_read(&self, location: PayloadLocation) -> Result<Bytes, Error> {
         self.store.read(location).or_else(|error| {
-            let copy = self.records().repaired.get(&location).copied();
+            let copy = self.records.lock().repaired.get(&location).copied();
             copy.and_then(|copy| self.store.read(copy).ok()).ok_or(error)
         })
     }
@@ -152,7 +149,7 @@ impl DamageMonitor {
             return Error::Poisoned(reason);
         }
         if self.record_new(location) {
-            self.records().suspects.insert(location.segment);
+            self.records.lock().suspects.insert(location.segment);
         }
         Error::DamagedPayload { location, source: Box::new(error) }
     }
@@ -185,7 +182,7 @@ impl Payloads for DamageMonitor {
             let mut results = self.store.load(locations.clone()).await;
             for (location, result) in locations.into_iter().zip(&mut results) {
                 let Err(error) = result else { continue };
-                let copy = self.records().repaired.get(&location).copied();
+                let copy = self.records.lock().repaired.get(&location).copied();
                 let copy = self.store.load(Vec::from_iter(copy)).await.pop().and_then(Result::ok);
                 *result = copy.ok_or_else(|| self.read_failed(location, error.clone()));
             }

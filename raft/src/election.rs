@@ -20,9 +20,10 @@
 //!
 //! On fast disks, these pauses last a few milliseconds. They only delay votes, so leases stay safe.
 
-use std::sync::{Mutex, MutexGuard, Weak};
+use std::sync::Weak;
 use std::time::Duration;
 
+use kontiki_lock::Mutex;
 use kontiki_storage::id::ReplicaId;
 use tokio::time::Instant;
 
@@ -66,13 +67,9 @@ struct Contact {
 }
 
 impl Election {
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().expect("nothing panics under this lock")
-    }
-
     /// Records a heartbeat of the leader of `term`.
     pub(crate) fn record_contact(&self, leader: ReplicaId, term: u64, connection: Weak<()>) {
-        let contact = &mut self.lock().contact;
+        let contact = &mut self.0.lock().contact;
         if contact.as_ref().is_none_or(|known| known.term <= term) {
             *contact = Some(Contact { leader, term, at: Instant::now(), connection });
         }
@@ -85,7 +82,7 @@ impl Election {
         request: &VoteRequest,
         patience: Duration,
     ) -> Option<ReplicaId> {
-        let (state, candidate) = (self.lock(), request.vote.leader_id);
+        let (state, candidate) = (self.0.lock(), request.vote.leader_id);
         let Contact { leader, term, at, connection } = state.contact.as_ref()?;
         let is_deposed = candidate.term > term + 1 || candidate.voted_for == leader.0;
         (!is_deposed && connection.strong_count() > 0 && at.elapsed() < patience).then_some(*leader)
@@ -93,17 +90,17 @@ impl Election {
 
     /// Returns the time since the leader's last heartbeat.
     pub(crate) fn silence(&self) -> Option<Duration> {
-        self.lock().contact.as_ref().map(|contact| contact.at.elapsed())
+        self.0.lock().contact.as_ref().map(|contact| contact.at.elapsed())
     }
 
     /// Ends the patience with the leader, unless it has sent a heartbeat `since`.
     pub(crate) fn end_patience(&self, since: Instant) {
-        self.lock().contact.take_if(|contact| contact.at < since);
+        self.0.lock().contact.take_if(|contact| contact.at < since);
     }
 
     /// Whether this replica may grant a pre-vote.
     pub(crate) fn may_support(&self) -> bool {
-        let state = self.lock();
+        let state = self.0.lock();
         state.storing == 0 && state.paused_until.is_none_or(|until| Instant::now() >= until)
     }
 
@@ -114,7 +111,7 @@ impl Election {
 
     /// Records that `voter` has granted the pre-vote `request`.
     pub(crate) fn record_support(&self, voter: ReplicaId, request: &VoteRequest) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         let term = request.vote.leader_id.term;
         let is_same_term = std::mem::replace(&mut state.supported_term, term) == term;
         state.supporters.retain(|supporter| is_same_term && *supporter != voter);
@@ -123,7 +120,7 @@ impl Election {
 
     /// Records that this replica has granted the pre-vote `request` of one with a lower id.
     pub(crate) fn record_rival(&self, request: &VoteRequest) {
-        let (term, rival) = (request.vote.leader_id.term, &mut self.lock().rival);
+        let (term, rival) = (request.vote.leader_id.term, &mut self.0.lock().rival);
         if rival.is_none_or(|(known, _)| known != term) {
             *rival = Some((term, Instant::now()));
         }
@@ -131,19 +128,20 @@ impl Election {
 
     /// Whether a rival has asked for the same term since this replica sent the pre-vote `request`.
     pub(crate) fn has_rival(&self, request: &VoteRequest, sent_at: Instant) -> bool {
-        self.lock()
+        self.0
+            .lock()
             .rival
             .is_some_and(|(term, at)| term == request.vote.leader_id.term && at >= sent_at)
     }
 
     /// Leaves `term` to the target of this leader's transfer for `duration`.
     pub(crate) fn await_successor(&self, term: u64, duration: Duration) {
-        self.lock().successor = Some((term, Instant::now() + duration));
+        self.0.lock().successor = Some((term, Instant::now() + duration));
     }
 
     /// Whether the pre-vote `request` would compete with the target of this leader's transfer.
     pub(crate) fn has_successor(&self, request: &VoteRequest) -> bool {
-        let (successor, wanted) = (self.lock().successor, request.vote.leader_id.term);
+        let (successor, wanted) = (self.0.lock().successor, request.vote.leader_id.term);
         successor.is_some_and(|(term, until)| term == wanted && Instant::now() < until)
     }
 
@@ -153,7 +151,7 @@ impl Election {
         voter: ReplicaId,
         request: &VoteRequest,
     ) -> Option<AwaitedVote<'_>> {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         let is_supporter = state.supported_term == request.vote.leader_id.term
             && state.supporters.contains(&voter);
         // A leadership transfer has no pre-vote.
@@ -165,7 +163,7 @@ impl Election {
 
     /// Returns a guard to hold while a request that may change the stored vote is handled.
     pub(crate) fn store_vote(&self) -> VoteSync<'_> {
-        self.lock().storing += 1;
+        self.0.lock().storing += 1;
         VoteSync { election: self, started: Instant::now() }
     }
 }
@@ -188,7 +186,7 @@ pub(crate) struct VoteSync<'a> {
 impl Drop for VoteSync<'_> {
     fn drop(&mut self) {
         let until = Instant::now() + (self.started.elapsed() * 2).min(PAUSE_MAX);
-        let mut state = self.election.lock();
+        let mut state = self.election.0.lock();
         state.storing -= 1;
         state.paused_until = state.paused_until.max(Some(until));
     }

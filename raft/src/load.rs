@@ -1,9 +1,10 @@
 //! Measures how late a node's timers, control messages and entries are, so that elections and
 //! copies can tell an overloaded cluster from a failed one.
 
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use kontiki_lock::Mutex;
 use tokio::time::Instant;
 
 use crate::metrics::Metrics;
@@ -62,24 +63,20 @@ impl Load {
         Arc::new(Self { patience, state: Mutex::default() })
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("nothing panics under this lock")
-    }
-
     pub(crate) fn scheduling_delay(&self) -> Duration {
-        let state = self.lock();
+        let state = self.state.lock();
         // After a pause, the caller may run before the timer that measures it.
         state.scheduling.get().max(state.next_tick.map_or(Duration::ZERO, |at| at.elapsed()))
     }
 
     /// Records the round-trip time of a control message.
     pub(crate) fn record_control(&self, round_trip: Duration) {
-        self.lock().control.record(round_trip);
+        self.state.lock().control.record(round_trip);
     }
 
     /// Returns how late a heartbeat or its response may currently be without any failure.
     pub(crate) fn control_delay(&self) -> Duration {
-        let control = self.lock().control.get();
+        let control = self.state.lock().control.get();
         control.max(self.scheduling_delay())
     }
 
@@ -94,7 +91,7 @@ impl Load {
 
     /// Records that `bytes` of clients' entries were sent after waiting for their link.
     pub(crate) fn record_send(&self, wait: Duration, bytes: usize) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.sending.record(wait);
         state.delayed_bytes += bytes as u64;
         if wait >= CONGESTED_WAIT {
@@ -104,18 +101,19 @@ impl Load {
 
     /// Returns how long clients' entries have recently waited for any link.
     pub(crate) fn send_delay(&self) -> Duration {
-        self.lock().sending.get()
+        self.state.lock().sending.get()
     }
 
     pub(crate) fn delayed_bytes(&self) -> u64 {
-        self.lock().delayed_bytes
+        self.state.lock().delayed_bytes
     }
 
     /// While a link is congested, delays `bytes` of a copy until clients have had their share.
     pub(crate) async fn yield_to_clients(&self, bytes: u64) {
-        let (started, share) = (Instant::now(), self.lock().delayed_bytes + bytes * CLIENT_WEIGHT);
+        let (started, share) =
+            (Instant::now(), self.state.lock().delayed_bytes + bytes * CLIENT_WEIGHT);
         let must_wait = || {
-            let state = self.lock();
+            let state = self.state.lock();
             state.congested_at.is_some_and(|at| at.elapsed() < CONGESTION_TTL)
                 && state.delayed_bytes < share
         };
@@ -130,7 +128,7 @@ pub(crate) async fn run(load: Weak<Load>, metrics: Metrics) {
     loop {
         let next_tick = Instant::now() + TICK;
         if let Some(load) = load.upgrade() {
-            let mut state = load.lock();
+            let mut state = load.state.lock();
             if let Some(due) = state.next_tick.replace(next_tick) {
                 state.scheduling.record(due.elapsed());
                 state.control.record(due.elapsed());

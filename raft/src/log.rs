@@ -11,9 +11,10 @@ mod tail;
 pub(crate) mod transfers;
 
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 
+use kontiki_lock::Mutex;
 use kontiki_storage::engine::{Engine, KeyRange, Order, Row, ScanLimit};
 use kontiki_storage::id::{SegmentId, ShardId};
 use kontiki_storage::{Family, View, key};
@@ -118,18 +119,14 @@ impl ShardLog {
         }))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().expect("no code panics while it holds the log's lock")
-    }
-
     /// Returns the persisted vote.
     pub(crate) fn vote(&self) -> Option<Vote> {
-        self.lock().vote
+        self.inner.lock().vote
     }
 
     /// Returns the id of the last entry, which may have been purged.
     pub(crate) fn last_id(&self) -> Option<LogId> {
-        self.lock().last
+        self.inner.lock().last
     }
 
     /// Records that the entries up to `index` are durable on this node.
@@ -139,7 +136,7 @@ impl ShardLog {
             *flushed = index.max(*flushed);
             newer
         });
-        self.lock().tail.evict(index);
+        self.inner.lock().tail.evict(index);
     }
 
     /// Subscribes to the index of the last appended entry.
@@ -159,7 +156,7 @@ impl ShardLog {
 
     /// Returns the first unpurged index and the last index.
     pub(crate) fn bounds(&self) -> (u64, u64) {
-        let inner = self.lock();
+        let inner = self.inner.lock();
         let last = inner.last.map_or(0, |id| id.index);
         (inner.purged.map_or(0, |id| id.index + 1), last)
     }
@@ -170,12 +167,12 @@ impl ShardLog {
         let by_count = applied.saturating_sub(entries);
         // Round down, so that the log is purged in larger steps and with fewer writes.
         let by_count = by_count - by_count % tail::SAMPLE_EVERY;
-        by_count.max(self.lock().tail.index_before(bytes)).min(applied)
+        by_count.max(self.inner.lock().tail.index_before(bytes)).min(applied)
     }
 
     /// See [`Shard::lag_bytes`](crate::Shard::lag_bytes).
     pub(crate) fn bytes_after(&self, index: u64) -> Option<u64> {
-        self.lock().tail.bytes_after(index)
+        self.inner.lock().tail.bytes_after(index)
     }
 
     /// Returns the index up to which openraft was asked to purge the log. It postpones the purge
@@ -197,7 +194,7 @@ impl ShardLog {
     /// Drops durable entries up to `index` from memory; no reader is expected to need them.
     pub(crate) fn trim_tail(&self, index: u64) {
         let flushed = *self.flushed.borrow();
-        self.lock().tail.trim(index.min(flushed));
+        self.inner.lock().tail.trim(index.min(flushed));
     }
 
     /// Returns the first index whose purge has not been written to storage.
@@ -210,7 +207,7 @@ impl ShardLog {
 
     /// Returns the last index, including an append that has already written its payloads.
     pub(crate) fn last_stored(&self) -> u64 {
-        drop(self.storing.lock().expect("no code panics while it stores payloads"));
+        drop(self.storing.lock());
         self.bounds().1
     }
 
@@ -222,9 +219,9 @@ impl ShardLog {
     pub(crate) fn segments(&self) -> std::io::Result<Option<Vec<SegmentId>>> {
         // Wait for any append in progress: it may have written payloads whose log entries are not
         // visible yet.
-        drop(self.storing.lock().expect("no code panics while it stores payloads"));
+        drop(self.storing.lock());
         let first = self.first_stored()?;
-        let mut unsearched = self.unsearched.lock().expect("no code panics during a search");
+        let mut unsearched = self.unsearched.lock();
         unsearched.start = unsearched.start.max(first);
         for _ in 0..SEARCH_SCANS {
             if unsearched.is_empty() {
@@ -241,7 +238,7 @@ impl ShardLog {
                 }
             }
         }
-        Ok(unsearched.is_empty().then(|| self.lock().tail.segments_from(first)))
+        Ok(unsearched.is_empty().then(|| self.inner.lock().tail.segments_from(first)))
     }
 
     /// Scans some entries from the start of `indexes`, and records which payload segments they use.
@@ -254,7 +251,7 @@ impl ShardLog {
         for (_, row) in self.rows(indexes.start, indexes.end).map_err(crate::error::io)? {
             let entry =
                 codec::decode_row(row).map_err(|error| crate::error::corrupt("log row", &error))?;
-            self.lock().tail.record_segments(&entry);
+            self.inner.lock().tail.record_segments(&entry);
             next = entry.log_id.index + 1;
         }
         Ok(next)

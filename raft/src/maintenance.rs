@@ -2,7 +2,7 @@
 //! erases deleted data.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Weak};
+use std::sync::Weak;
 use std::time::Duration;
 
 use kontiki_storage::blocking;
@@ -244,9 +244,8 @@ async fn compact(node: &RaftNode, compactor: &mut Compactor) {
     let locks: BTreeMap<ShardId, crate::replica::ApplyLock> =
         shards.iter().map(|shard| (shard.id(), shard.apply_lock())).collect();
     let with_lock = move |shard: ShardId, change: &mut dyn FnMut()| {
-        let lock =
-            locks.get(&shard).cloned().unwrap_or_else(|| Arc::new(std::sync::Mutex::new(())));
-        let _guard = blocking::lock(&lock).expect("no code panics while it holds the apply lock");
+        let lock = locks.get(&shard).cloned().unwrap_or_default();
+        let _guard = blocking::lock(&lock);
         change();
     };
     match compactor.step(&candidates, &with_lock).await {

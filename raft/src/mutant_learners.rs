@@ -2,8 +2,8 @@
 //! only when a test enables the deliberate bug [`Mutant::LearnerInQuorum`].
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 
+use kontiki_lock::Mutex;
 use kontiki_storage::id::{ReplicaId, ShardId};
 use openraft::async_runtime::watch::WatchReceiver as _;
 
@@ -15,7 +15,7 @@ static GROUPS: Mutex<BTreeMap<(ReplicaId, ShardId), Raft>> = Mutex::new(BTreeMap
 /// Registers a Raft group, so that [`learner_has`] can look up its learners.
 pub(crate) fn register(replica: ReplicaId, shard: ShardId, raft: &Raft) {
     if mutant::is(Mutant::LearnerInQuorum) {
-        let mut groups = GROUPS.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut groups = GROUPS.lock();
         groups.insert((replica, shard), raft.clone());
     }
 }
@@ -26,7 +26,7 @@ pub(crate) fn learner_has(replica: ReplicaId, shard: ShardId, index: u64) -> boo
     if !mutant::is(Mutant::LearnerInQuorum) {
         return false;
     }
-    let groups = GROUPS.lock().unwrap_or_else(PoisonError::into_inner);
+    let groups = GROUPS.lock();
     let Some(raft) = groups.get(&(replica, shard)) else { return false };
     let metrics = raft.metrics();
     let metrics = metrics.borrow_watched();

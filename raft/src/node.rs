@@ -3,11 +3,12 @@
 mod suspension;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use kontiki_lock::{Mutex, RwLock};
 use kontiki_proto::node::raft_server::RaftServer;
 use kontiki_storage::engine::{Engine, Order, ScanLimit};
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
@@ -282,7 +283,7 @@ impl RaftNode {
                     tracing::error!(%shard, %error, "replica is corrupt and must be rebuilt");
                     inner.metrics.corrupt.inc();
                     self.set_suspended(shard, error.is_unreadable().then(Instant::now));
-                    self.broken().insert(shard, replica);
+                    self.0.broken.lock().insert(shard, replica);
                 }
                 Err(error) => return Err(error),
             }
@@ -395,7 +396,7 @@ impl RaftNode {
         let observers = (supervisor.clone(), inner.probe.clone(), inner.metrics.clone());
         supervisor.spawn_grouped(observe(opened.clone(), observers));
         supervisor.spawn(StallGuard::new(opened.clone(), inner.syncs.clone(), options).run());
-        self.shards_mut().insert(shard, opened.clone());
+        self.0.shards.write().insert(shard, opened.clone());
         Ok(opened)
     }
 
@@ -419,7 +420,7 @@ impl RaftNode {
                 Err(ControlError::ReplicaExists { node, shard, existing: existing_id })
             };
         }
-        if let Some(existing) = self.broken().get(&shard).copied() {
+        if let Some(existing) = self.0.broken.lock().get(&shard).copied() {
             return Err(ControlError::ReplicaExists { node, shard, existing });
         }
         let mut rows = self.erase_state(shard)?;
@@ -444,14 +445,14 @@ impl RaftNode {
         let node = self.0.node;
         let existing = self.shard(shard);
         let running = existing.as_ref().map(Shard::replica);
-        match running.or_else(|| self.broken().get(&shard).copied()) {
+        match running.or_else(|| self.0.broken.lock().get(&shard).copied()) {
             None => return Ok(()),
             Some(existing) if existing != replica => {
                 return Err(ControlError::ReplicaExists { node, shard, existing });
             }
             Some(_) => {}
         }
-        self.shards_mut().remove(&shard);
+        self.0.shards.write().remove(&shard);
         if let Some(existing) = existing {
             stop(&existing).await;
             // openraft's shutdown does not wait for the state machine, so wait here until it has
@@ -467,7 +468,7 @@ impl RaftNode {
         self.0.staging.queue.write(rows, false).await.map_err(ControlError::Storage)?;
         let rows = self.erase_state(shard)?;
         self.0.staging.queue.write(rows, false).await.map_err(ControlError::Storage)?;
-        self.broken().remove(&shard);
+        self.0.broken.lock().remove(&shard);
         Ok(())
     }
 
@@ -505,18 +506,18 @@ impl RaftNode {
 
     /// Returns this node's replica of a shard.
     pub fn shard(&self, shard: ShardId) -> Option<Shard> {
-        self.0.shards.read().expect("nothing panics under this lock").get(&shard).cloned()
+        self.0.shards.read().get(&shard).cloned()
     }
 
     /// Returns all replicas on this node, ordered by shard.
     pub fn shards(&self) -> Vec<Shard> {
-        self.0.shards.read().expect("nothing panics under this lock").values().cloned().collect()
+        self.0.shards.read().values().cloned().collect()
     }
 
     /// Returns the replicas on this node that have failed and must be rebuilt under a new id.
     /// Halted replicas are not among them.
     pub fn failed(&self) -> Vec<(ShardId, ReplicaId)> {
-        let mut failed: BTreeMap<ShardId, ReplicaId> = self.broken().clone();
+        let mut failed: BTreeMap<ShardId, ReplicaId> = self.0.broken.lock().clone();
         for shard in self.shards().iter().filter(|it| it.has_failed() && it.halted_at().is_none()) {
             failed.insert(shard.id(), shard.replica());
         }
@@ -551,14 +552,6 @@ impl RaftNode {
     async fn lock_lifecycle(&self) -> Option<tokio::sync::MutexGuard<'_, ()>> {
         let lifecycle = self.0.lifecycle.lock().await;
         (!self.0.admission.is_stopping()).then_some(lifecycle)
-    }
-
-    fn broken(&self) -> std::sync::MutexGuard<'_, BTreeMap<ShardId, ReplicaId>> {
-        self.0.broken.lock().expect("nothing panics under this lock")
-    }
-
-    fn shards_mut(&self) -> std::sync::RwLockWriteGuard<'_, BTreeMap<ShardId, Shard>> {
-        self.0.shards.write().expect("nothing panics under this lock")
     }
 
     pub(crate) fn commits(&self) -> &CommitQueue {

@@ -6,9 +6,10 @@
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use futures_util::{Stream, StreamExt};
+use kontiki_lock::Mutex;
 use kontiki_storage::engine::Engine;
 use kontiki_storage::id::{LogIndex, ReplicaId, ShardId};
 use kontiki_storage::key::{self, Space};
@@ -110,7 +111,7 @@ impl StateMachine {
     /// panics and all later ones get no reply.
     fn apply_batch(&mut self, items: Vec<ApplyItem>) -> io::Result<()> {
         let lock = self.context.lock.clone();
-        let guard = blocking::lock(&lock).expect("no code panics while it holds the apply lock");
+        let guard = blocking::lock(&lock);
         if self.context.progress.is_incomplete() {
             // These entries were committed before the range copy began, and its result has them.
             return Ok(());
@@ -179,8 +180,8 @@ impl StateMachine {
             let index = LogIndex(items[replies.len()].0.log_id.index);
             panic = Some((index, panic_message(cause.as_ref()).to_owned()));
             // The rows and the machine include a part of the failed entry. Discard both, and apply
-            // the earlier entries again. A panic in `reload` is fatal: the first panic may have
-            // poisoned a lock that all shards use.
+            // the earlier entries again. A panic in `reload` is fatal, because it leaves the
+            // replica without a valid state.
             items = &items[..replies.len()];
             let view: &dyn View = self.context.engine.as_ref();
             self.applied = read_applied(view, self.space)

@@ -14,9 +14,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
+use kontiki_lock::Mutex;
 use kontiki_storage::id::{LogIndex, ReplicaId, ShardId};
 use kontiki_storage::{Error, Family, View, WriteBatch, key};
 use openraft::async_runtime::watch::WatchReceiver as _;
@@ -35,7 +36,7 @@ pub(crate) struct Followers(Arc<Mutex<BTreeMap<ReplicaId, Weak<FollowerAck>>>>);
 
 impl Followers {
     pub(crate) fn get(&self, follower: ReplicaId) -> Arc<FollowerAck> {
-        let mut followers = self.0.lock().expect("nothing panics under this lock");
+        let mut followers = self.0.lock();
         followers.retain(|_, acknowledged| acknowledged.strong_count() > 0);
         let acknowledged = followers.get(&follower).and_then(Weak::upgrade).unwrap_or_default();
         followers.insert(follower, Arc::downgrade(&acknowledged));
@@ -50,7 +51,7 @@ impl Followers {
         leader: Vote,
         entry: LogId,
     ) -> bool {
-        let followers = self.0.lock().expect("nothing panics under this lock");
+        let followers = self.0.lock();
         let has_entry = |voter: &&ReplicaId| {
             let acknowledged = followers.get(voter).and_then(Weak::upgrade);
             voter.0 == leader.leader_id.voted_for
@@ -71,12 +72,12 @@ pub(crate) struct FollowerAck {
 
 impl FollowerAck {
     pub(crate) fn record(&self, leader: Vote, entry: Option<LogId>) {
-        let mut last = self.last.lock().expect("nothing panics under this lock");
+        let mut last = self.last.lock();
         *last = (*last).max(entry.map(|entry| (leader.leader_id.term, entry.index)));
     }
 
     pub(crate) fn includes(&self, leader: Vote, entry: LogId) -> bool {
-        let last = *self.last.lock().expect("nothing panics under this lock");
+        let last = *self.last.lock();
         last.is_some_and(|(term, index)| term == leader.leader_id.term && entry.index <= index)
     }
 

@@ -10,9 +10,10 @@ mod reader;
 
 use std::collections::BTreeSet;
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use kontiki_lock::Mutex;
 use kontiki_proto::node::snapshot_part::Row;
 pub(crate) use kontiki_storage::accounting::current_space;
 use kontiki_storage::engine::{Engine, Order, ScanLimit};
@@ -72,7 +73,7 @@ struct Reservation {
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        self.all.lock().expect("nothing panics under this lock").remove(&self.shard);
+        self.all.lock().remove(&self.shard);
     }
 }
 
@@ -182,11 +183,11 @@ impl Staging {
 
     /// Whether a snapshot of the shard is being received, or awaits installation.
     pub(crate) fn is_receiving(&self, shard: ShardId) -> bool {
-        self.reserved.lock().expect("nothing panics under this lock").contains(&shard)
+        self.reserved.lock().contains(&shard)
     }
 
     fn reserve(&self, shard: ShardId) -> Option<Reservation> {
-        let is_free = self.reserved.lock().expect("nothing panics under this lock").insert(shard);
+        let is_free = self.reserved.lock().insert(shard);
         is_free.then(|| Reservation { shard, all: Arc::clone(&self.reserved) })
     }
 

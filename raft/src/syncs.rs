@@ -5,9 +5,9 @@
 //! disk.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use kontiki_lock::Mutex;
 use kontiki_storage::id::NodeId;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -87,18 +87,14 @@ impl SyncMonitor {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, SyncState> {
-        self.state.lock().expect("nothing panics under this lock")
-    }
-
     pub(crate) fn start_commit(&self, now: Instant) {
-        self.lock().started = Some(now);
+        self.state.lock().started = Some(now);
     }
 
     /// Records the end of a write of the Raft logs. Only a write that included a sync (`synced`)
     /// can end a disk stall.
     pub(crate) fn finish_commit(&self, elapsed: Duration, synced: bool) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let Some(started) = state.started.take() else { return };
         if !synced {
             state.exceeded |= elapsed > self.limit;
@@ -117,28 +113,28 @@ impl SyncMonitor {
 
     /// Returns how long the current write of the Raft logs has been running; zero if there is none.
     pub(crate) fn pending(&self) -> Duration {
-        self.lock().started.map_or(Duration::ZERO, |started| started.elapsed())
+        self.state.lock().started.map_or(Duration::ZERO, |started| started.elapsed())
     }
 
     /// Returns how long disk syncs have recently taken; zero on an idle node.
     pub(crate) fn delay(&self) -> Duration {
-        let state = self.lock();
+        let state = self.state.lock();
         if state.synced.elapsed() < AVERAGE_TTL { state.average } else { Duration::ZERO }
     }
 
     /// Returns how long the last disk syncs took, and the time since the last one. One fast sync
     /// shows that a disk has recovered, but one slow sync does not show that it is slow.
     pub(crate) fn last(&self) -> (Duration, Duration) {
-        let state = self.lock();
+        let state = self.state.lock();
         (state.average.min(state.last), state.synced.elapsed())
     }
 
     pub(crate) fn is_idle(&self) -> bool {
-        self.lock().started.is_none()
+        self.state.lock().started.is_none()
     }
 
     pub(crate) fn is_stalled(&self) -> bool {
-        let state = self.lock();
+        let state = self.state.lock();
         state.exceeded || state.started.is_some_and(|started| started.elapsed() > self.limit)
     }
 
@@ -146,7 +142,7 @@ impl SyncMonitor {
     /// so that when all disks stall at once, none still counts as responsive once the stall is
     /// detected.
     pub(crate) fn is_responsive(&self) -> bool {
-        let quick_at = self.lock().quick_at;
+        let quick_at = self.state.lock().quick_at;
         quick_at.is_some_and(|at| at.elapsed() < self.limit / 2) && !self.is_stalled()
     }
 
@@ -154,18 +150,18 @@ impl SyncMonitor {
     /// `raft.sync_stall_ms` has passed since the last sync, so that these tests do not slow down
     /// real writes.
     pub(crate) fn needs_probe(&self) -> bool {
-        let state = self.lock();
+        let state = self.state.lock();
         state.exceeded && state.started.is_none() && state.synced.elapsed() >= self.limit
     }
 
     pub(crate) fn set_responsive_peers(&self, peers: BTreeSet<NodeId>) {
-        self.lock().responsive_peers = peers;
+        self.state.lock().responsive_peers = peers;
     }
 
     /// If this node's disk is stalled, returns the other nodes whose disks work, which can take
     /// over as leaders. Otherwise returns none.
     pub(crate) fn responsive_peers(&self) -> BTreeSet<NodeId> {
-        if self.is_stalled() { self.lock().responsive_peers.clone() } else { BTreeSet::new() }
+        if self.is_stalled() { self.state.lock().responsive_peers.clone() } else { BTreeSet::new() }
     }
 
     /// Notifies the receivers of [`watch_delayed`](Self::watch_delayed) when Raft log writes become

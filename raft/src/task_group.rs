@@ -6,11 +6,12 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll, Wake, Waker, ready};
 
 use futures_util::future::BoxFuture;
+use kontiki_lock::{Mutex, MutexGuard};
 use tokio::task::coop;
 
 /// Futures that share a Tokio task. They are polled in the order of their wake-ups.
@@ -32,7 +33,7 @@ struct RunQueue {
 impl TaskGroup {
     /// Adds a future. The group's task exists only while the group has members.
     pub fn spawn(&self, future: impl Future<Output = ()> + Send + 'static) {
-        let mut queue = self.lock();
+        let mut queue = self.0.lock();
         let id = queue.next_id;
         queue.next_id += 1;
         let had_task = std::mem::replace(&mut queue.has_task, true);
@@ -40,10 +41,6 @@ impl TaskGroup {
         if !had_task {
             tokio::spawn(GroupTask { group: Some(self.clone()), members: BTreeMap::new() });
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, RunQueue> {
-        self.0.lock().expect("nothing panics under this lock")
     }
 }
 
@@ -74,7 +71,7 @@ impl Wake for MemberWaker {
 
     fn wake_by_ref(self: &Arc<Self>) {
         if !self.is_queued.swap(true, Ordering::AcqRel) {
-            push(self.group.lock(), self.id, None);
+            push(self.group.0.lock(), self.id, None);
         }
     }
 }
@@ -100,7 +97,7 @@ impl Future for GroupTask {
         let Self { group: handle, members } = self.get_mut();
         while let Some(group) = handle {
             let budget = ready!(coop::poll_proceed(context));
-            let mut queue = group.lock();
+            let mut queue = group.0.lock();
             let Some((id, spawned)) = queue.ready.pop_front() else {
                 if !members.is_empty() {
                     queue.task_waker = Some(context.waker().clone());
@@ -142,7 +139,7 @@ impl Drop for GroupTask {
     /// hold the group, which would keep them alive.
     fn drop(&mut self) {
         if let Some(group) = &self.group {
-            let mut queue = group.lock();
+            let mut queue = group.0.lock();
             (queue.has_task, queue.task_waker) = (false, None);
             let unpolled = std::mem::take(&mut queue.ready);
             drop(queue);

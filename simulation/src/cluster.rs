@@ -28,7 +28,7 @@ mod socket;
 mod upgrade;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use kontiki_storage::memory::CrashRetention;
@@ -53,10 +53,6 @@ pub const TICK: Duration = Duration::from_millis(1);
 
 /// Maximum number of entries that a healthy replica may lag behind while clients are writing.
 pub const LAG_MAX: u64 = 100;
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// The way in which a node's process is stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

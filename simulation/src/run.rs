@@ -10,9 +10,10 @@ mod scenario;
 mod upgrade;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use kontiki_client::Client;
+use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom as _;
 use rand::{Rng as _, SeedableRng as _};
@@ -127,7 +128,7 @@ type ClientFuture = futures_util::future::LocalBoxFuture<'static, Result<(), Str
 type ClientResult = Arc<Mutex<Option<Result<(), String>>>>;
 
 fn result_of(cell: &ClientResult) -> Option<Result<(), String>> {
-    cell.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    cell.lock().clone()
 }
 
 fn violation_of(check: &str, text: impl Into<String>, at: Ms) -> Violation {
@@ -187,7 +188,7 @@ impl Run {
         self.finish()?;
         self.read_all()?;
         self.evidence.history = self.recorder.history();
-        let probes = std::mem::take(&mut *self.probes());
+        let probes = std::mem::take(&mut *self.cluster.probes.lock());
         self.evidence.probes = probes;
         self.evidence.outages = std::mem::take(&mut self.cluster.outages);
         self.evidence.replicas = std::mem::take(&mut self.samples);
@@ -213,10 +214,6 @@ impl Run {
         self.evidence.scenario = Some(self.cluster.scenario.take().unwrap_or_else(never_begun));
         self.evidence.history = self.recorder.history();
         (check::LIVENESS_DURING_FAULTS.run)(&self.evidence)
-    }
-
-    fn probes(&self) -> std::sync::MutexGuard<'_, Vec<check::Probe>> {
-        self.cluster.probes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Advances the faults, the cluster and the periodic checks by one millisecond.
@@ -357,7 +354,7 @@ impl Run {
         self.clients.push((name, Arc::clone(&cell)));
         self.cluster.add_client(host, async move {
             let done = work.await;
-            *cell.lock().unwrap_or_else(PoisonError::into_inner) = Some(done);
+            *cell.lock() = Some(done);
         });
     }
 
@@ -537,7 +534,7 @@ impl Run {
         let found = Arc::clone(&logs);
         self.add("reader".to_owned(), async move {
             let read = workload::final_logs(&client, &topics).await?;
-            *found.lock().unwrap_or_else(PoisonError::into_inner) = read;
+            *found.lock() = read;
             Ok(())
         });
         self.wait_for_last("final-reading", CLIENTS_MS)?;
@@ -549,8 +546,7 @@ impl Run {
             workload::drain(context, batch).await
         });
         self.wait_for_last("queues-drained", CLIENTS_MS)?;
-        self.evidence.logs =
-            std::mem::take(&mut *logs.lock().unwrap_or_else(PoisonError::into_inner));
+        self.evidence.logs = std::mem::take(&mut *logs.lock());
         self.drain_groups()?;
         self.drain_units()
     }

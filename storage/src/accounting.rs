@@ -5,9 +5,9 @@
 //! the bytes in use in each segment file, for each copy of a shard's state. Compaction reads both.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard};
 
 use bytes::Bytes;
+use kontiki_lock::{Mutex, MutexGuard};
 
 use crate::batch::{Reference, WriteBatch};
 use crate::engine::{Engine, Family, Order, Row, ScanLimit, Sequence, View};
@@ -74,26 +74,22 @@ impl Accounting {
         Ok(Self { live: Mutex::new(live), relocation_lock: Mutex::new(()) })
     }
 
-    fn lock(&self) -> MutexGuard<'_, LiveBytes> {
-        self.live.lock().expect("lock is not poisoned")
-    }
-
     fn lock_relocation(&self) -> MutexGuard<'_, ()> {
-        crate::blocking::lock(&self.relocation_lock).expect("lock is not poisoned")
+        crate::blocking::lock(&self.relocation_lock)
     }
 
     /// Returns the bytes of a segment file that are still in use, summed over all shards.
     pub fn live_bytes(&self, segment: SegmentId) -> u64 {
         let first = Space { shard: ShardId(0), generation: 0 };
         let from = (segment, first);
-        let totals = self.lock();
+        let totals = self.live.lock();
         totals.range(from..).take_while(|((of, _), _)| *of == segment).map(|(_, bytes)| bytes).sum()
     }
 
     /// Returns the bytes that each shard uses in segment files.
     pub fn bytes_by_shard(&self) -> BTreeMap<ShardId, u64> {
         let mut totals = BTreeMap::new();
-        for ((_, space), bytes) in self.lock().iter() {
+        for ((_, space), bytes) in self.live.lock().iter() {
             *totals.entry(space.shard).or_default() += bytes;
         }
         totals
@@ -101,7 +97,12 @@ impl Accounting {
 
     /// Returns the copies of a shard's state that use any segment.
     pub fn spaces(&self, shard: ShardId) -> BTreeSet<Space> {
-        self.lock().keys().map(|(_, space)| *space).filter(|space| space.shard == shard).collect()
+        self.live
+            .lock()
+            .keys()
+            .map(|(_, space)| *space)
+            .filter(|space| space.shard == shard)
+            .collect()
     }
 
     /// Writes a batch, and records which payloads it starts or stops using. They must all belong to
@@ -133,7 +134,7 @@ impl Accounting {
                 }
             }
         }
-        let mut totals = self.lock();
+        let mut totals = self.live.lock();
         let mut new = Vec::with_capacity(changes.len());
         for (segment, change) in changes {
             let before = totals.get(&(segment, space)).copied().unwrap_or(0);
@@ -149,7 +150,7 @@ impl Accounting {
         }
         drop(totals);
         let sequence = engine.write(batch)?;
-        totals = self.lock();
+        totals = self.live.lock();
         for (segment, after) in new {
             if after == 0 {
                 totals.remove(&(segment, space));
@@ -219,7 +220,7 @@ impl Accounting {
         if !engine.scan(Family::State, refs, Order::Forward, ScanLimit::rows(1))?.is_empty() {
             return Ok(());
         }
-        let mut totals = self.lock();
+        let mut totals = self.live.lock();
         let of = |shard, generation| (segment, Space { shard, generation });
         let all = of(ShardId(0), 0)..=of(ShardId(u32::MAX), u32::MAX);
         let removed: Vec<_> = totals.range(all).map(|(at, _)| *at).collect();
@@ -256,12 +257,12 @@ impl Accounting {
         let mut batch = WriteBatch::new();
         batch.delete_range(Family::State, key::space_rows(space));
         let mut removed = Vec::new();
-        for (segment, of) in self.lock().keys().filter(|(_, of)| *of == space) {
+        for (segment, of) in self.live.lock().keys().filter(|(_, of)| *of == space) {
             batch.delete(Family::State, key::segment_live(*segment, *of));
             removed.push((*segment, *of));
         }
         engine.write(batch)?;
-        let mut totals = self.lock();
+        let mut totals = self.live.lock();
         for at in removed {
             totals.remove(&at);
         }

@@ -1,8 +1,8 @@
 //! Runs blocking disk I/O without stalling the other tasks of a Tokio worker.
 
 use std::cell::Cell;
-use std::sync::{LockResult, Mutex, MutexGuard, TryLockError};
 
+use kontiki_lock::{Mutex, MutexGuard};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 thread_local! {
@@ -34,15 +34,8 @@ pub(crate) fn is_allowed() -> bool {
 }
 
 /// Locks a mutex whose holder may be waiting for the disk.
-///
-/// # Errors
-/// The mutex is poisoned.
-pub fn lock<T>(mutex: &Mutex<T>) -> LockResult<MutexGuard<'_, T>> {
-    match mutex.try_lock() {
-        Ok(guard) => Ok(guard),
-        Err(TryLockError::Poisoned(error)) => Err(error),
-        Err(TryLockError::WouldBlock) => run(|| mutex.lock()),
-    }
+pub fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.try_lock().unwrap_or_else(|| run(|| mutex.lock()))
 }
 
 #[cfg(test)]

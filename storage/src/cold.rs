@@ -4,9 +4,9 @@
 //! needs another thread from that pool, so requests wait in [`admit`] before the pool runs out.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use kontiki_lock::Mutex;
 use tokio::time::Instant;
 
 use crate::blocking;
@@ -55,7 +55,7 @@ impl ColdReads {
     }
 
     pub(crate) fn record(&self, wait: Duration) {
-        let mut waits = self.lock();
+        let mut waits = self.0.lock();
         waits.count += 1;
         waits.total += wait;
         match &mut waits.periods {
@@ -66,14 +66,10 @@ impl ColdReads {
 
     /// Returns the measurements.
     pub fn stats(&self) -> ColdReadStats {
-        let waits = self.lock();
+        let waits = self.0.lock();
         let recent = waits.periods.iter().flatten().filter(|(at, _)| at.elapsed() < 2 * PERIOD);
         let recent_wait_max = recent.map(|(_, max)| *max).max().unwrap_or_default();
         ColdReadStats { count: waits.count, wait: waits.total, recent_wait_max }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Waits> {
-        self.0.lock().expect("nothing panics under this lock")
     }
 }
 

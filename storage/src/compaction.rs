@@ -6,9 +6,10 @@
 mod erase;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use kontiki_lock::Mutex;
 
 pub use self::erase::SegmentPass;
 use crate::accounting::{Accounting, Relocation, current_space};
@@ -135,27 +136,19 @@ impl Compactor {
         Ok(progress)
     }
 
-    fn lock_dead(&self) -> MutexGuard<'_, BTreeSet<SegmentId>> {
-        self.dead.lock().expect("lock is not poisoned")
-    }
-
-    fn lock_unreadable(&self) -> MutexGuard<'_, BTreeSet<SegmentId>> {
-        self.unreadable.lock().expect("lock is not poisoned")
-    }
-
     fn is_dead(&self, segment: SegmentId) -> bool {
         self.accounting.live_bytes(segment) == 0
     }
 
     fn record_dead(&self, sealed: &[SegmentInfo]) {
         let dead = sealed.iter().map(|segment| segment.id).filter(|id| self.is_dead(*id));
-        *self.lock_dead() = dead.collect();
+        *self.dead.lock() = dead.collect();
     }
 
     /// Removes the segments that had no live payloads at the previous compaction step and still
     /// have none.
     async fn remove_dead(&self, sealed: &[SegmentInfo]) -> Result<u64, Error> {
-        let dead = std::mem::take(&mut *self.lock_dead());
+        let dead = std::mem::take(&mut *self.dead.lock());
         let ids = sealed.iter().map(|segment| segment.id);
         let dead: Vec<_> = ids.filter(|id| dead.contains(id) && self.is_dead(*id)).collect();
         if dead.is_empty() {
@@ -171,7 +164,7 @@ impl Compactor {
             if self.is_dead(id) && self.try_remove(id) {
                 batch.delete_range(Family::State, key::payload_refs(id));
                 batch.delete(Family::State, key::segment_erased(id));
-                self.lock_unreadable().remove(&id);
+                self.unreadable.lock().remove(&id);
                 removed += 1;
             }
         }
@@ -195,7 +188,7 @@ impl Compactor {
         let share = |segment: &SegmentInfo| {
             self.accounting.live_bytes(segment.id) as f64 / segment.bytes.max(1) as f64
         };
-        let (unreadable, share_min) = (self.lock_unreadable().clone(), self.options.live_share_min);
+        let (unreadable, share_min) = (self.unreadable.lock().clone(), self.options.live_share_min);
         let mut sparse: Vec<_> = sealed
             .iter()
             .map(|segment| (share(segment), segment.id))

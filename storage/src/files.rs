@@ -24,11 +24,12 @@ mod writer;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use kontiki_encryption::Key;
+use kontiki_lock::Mutex;
 
 pub use self::options::Options;
 pub use self::os::create_private_dir;
@@ -165,10 +166,6 @@ impl Files {
         self.loader.read_blocking(at)
     }
 
-    fn writer(&self) -> MutexGuard<'_, Writer> {
-        self.writer.lock().expect("lock is not poisoned")
-    }
-
     fn check_not_poisoned(&self) -> Result<(), Error> {
         match self.poison.get() {
             Some(reason) => Err(Error::Poisoned(reason.clone())),
@@ -185,9 +182,9 @@ impl Files {
     }
 
     fn sync_blocking(&self) -> Result<(), Error> {
-        let _guard = self.syncing.lock().expect("lock is not poisoned");
+        let _guard = self.syncing.lock();
         self.check_not_poisoned()?;
-        let unsynced = self.writer().take_unsynced();
+        let unsynced = self.writer.lock().take_unsynced();
         if unsynced.files.is_empty() {
             return Ok(());
         }
@@ -212,7 +209,7 @@ impl Files {
     fn read_failed(&self, at: PayloadLocation, error: &Error) {
         // The segment file may be damaged, so write new data to a new file.
         if error.is_unreadable() && self.table.mark_unreadable(at.segment) {
-            crate::blocking::run(|| self.writer().end_segment());
+            crate::blocking::run(|| self.writer.lock().end_segment());
         }
     }
 
@@ -232,8 +229,8 @@ impl Files {
         // Make the newest segment file durable before removing this one. If a crash lost both, the
         // removed segment's id could be reused.
         // A concurrent sync must not return before this one has finished.
-        let syncing = self.syncing.lock().expect("lock is not poisoned");
-        let removed = if self.writer().take_directory_dirty() {
+        let syncing = self.syncing.lock();
+        let removed = if self.writer.lock().take_directory_dirty() {
             self.directory.sync().map_err(|error| self.poison_with(error))
         } else {
             Ok(())
@@ -261,7 +258,7 @@ impl Payloads for Files {
         let payloads: Vec<_> =
             payloads.iter().map(|payload| (payload.clone(), crc32c::crc32c(payload))).collect();
         let bytes = payloads.iter().map(|(payload, _)| self.frame_bytes(payload.len())).sum();
-        let mut writer = self.writer();
+        let mut writer = self.writer.lock();
         self.check_not_poisoned()?;
         let appended = writer.append(&self.directory, &self.table, &self.options, shard, &payloads);
         let locations = appended.map_err(|error| self.poison_with(error))?;

@@ -11,8 +11,10 @@ mod faults;
 mod files;
 mod rows;
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
+
+use kontiki_lock::Mutex;
 
 pub use engine::MemoryEngine;
 pub use faults::{CrashRetention, Device, Faults, ReadError, ReadLatency};
@@ -39,7 +41,7 @@ impl Disk {
     /// Creates an empty disk whose segment files are encrypted with a new key.
     pub fn encrypted() -> Self {
         let disk = Self::new();
-        disk.files().key = Some(kontiki_encryption::Key::generate());
+        disk.files.lock().key = Some(kontiki_encryption::Key::generate());
         disk
     }
 
@@ -48,13 +50,13 @@ impl Disk {
     pub fn open_files(&self, options: Options) -> Result<Arc<Files>, Error> {
         let journaled = crate::journaled::read(&self.view())?;
         let (epoch, key) = {
-            let mut device = self.files();
+            let mut device = self.files.lock();
             device.has_reserve = true;
             (device.end_process(), device.key.clone())
         };
         let open = || Ok(files::DirectoryHandle { disk: self.clone(), epoch });
         let opened = Files::restore_on(open, "segments".as_ref(), options, key, &journaled);
-        self.files().has_reserve = false;
+        self.files.lock().has_reserve = false;
         opened.map(Arc::new)
     }
 
@@ -68,7 +70,7 @@ impl Disk {
 
     /// Returns a copy of this disk that contains only the synced data.
     pub fn copy(&self) -> Self {
-        let (rows, files) = (self.rows().clone(), self.files().clone());
+        let (rows, files) = (self.rows.lock().clone(), self.files.lock().clone());
         let copy = Self { rows: Arc::new(rows.into()), files: Arc::new(files.into()) };
         copy.faults().crash(CrashRetention::SYNCED);
         copy
@@ -87,20 +89,12 @@ impl Disk {
 
     async fn wait_while_stalled(&self, device: Device) {
         let is_stalled = || match device {
-            Device::Rows => self.rows().status.fault_settings.stalled,
-            Device::Payloads => self.files().status.fault_settings.stalled,
+            Device::Rows => self.rows.lock().status.fault_settings.stalled,
+            Device::Payloads => self.files.lock().status.fault_settings.stalled,
         };
         while is_stalled() {
             tokio::time::sleep(STALL_POLL).await;
         }
-    }
-
-    fn rows(&self) -> MutexGuard<'_, engine::RowsDevice> {
-        self.rows.lock().expect("lock is not poisoned")
-    }
-
-    fn files(&self) -> MutexGuard<'_, files::FilesDevice> {
-        self.files.lock().expect("lock is not poisoned")
     }
 }
 

@@ -1,7 +1,9 @@
 //! Reference counts that protect payload segment files from deletion while they are in use.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
+
+use kontiki_lock::Mutex;
 
 use crate::id::SegmentId;
 use crate::payload::SegmentPin;
@@ -32,19 +34,15 @@ pub struct PinBarrier {
 impl PinBarrier {
     /// Whether all earlier pins have been dropped.
     pub fn is_released(&self) -> bool {
-        self.pins.lock().counts.keys().all(|(_, epoch)| *epoch >= self.epoch)
+        self.pins.state.lock().counts.keys().all(|(_, epoch)| *epoch >= self.epoch)
     }
 }
 
 impl Pins {
-    fn lock(&self) -> MutexGuard<'_, PinState> {
-        self.state.lock().expect("lock is not poisoned")
-    }
-
     /// Protects all existing segment files from deletion until the returned guard is dropped.
     /// `newest` returns the id of the newest segment, and is called with the lock held.
     pub fn pin(self: &Arc<Self>, newest: impl FnOnce() -> SegmentId) -> SegmentPin {
-        let mut pins = self.lock();
+        let mut pins = self.state.lock();
         let key = (newest(), pins.epoch);
         *pins.counts.entry(key).or_default() += 1;
         SegmentPin::new(Arc::new(Pin { pins: Arc::clone(self), key }))
@@ -52,7 +50,7 @@ impl Pins {
 
     /// Returns a barrier for the existing pins.
     pub fn barrier(self: &Arc<Self>) -> PinBarrier {
-        let mut pins = self.lock();
+        let mut pins = self.state.lock();
         pins.epoch += 1;
         PinBarrier { pins: Arc::clone(self), epoch: pins.epoch }
     }
@@ -60,7 +58,7 @@ impl Pins {
     /// Runs `remove` unless the segment file is pinned (protected from deletion). New pins wait
     /// until it returns.
     pub fn unless_pinned<T>(&self, segment: SegmentId, remove: impl FnOnce() -> T) -> Option<T> {
-        let pins = self.lock();
+        let pins = self.state.lock();
         match pins.counts.last_key_value() {
             Some(((newest, _), _)) if *newest >= segment => None,
             Some(_) | None => Some(remove()),
@@ -75,7 +73,7 @@ struct Pin {
 
 impl Drop for Pin {
     fn drop(&mut self) {
-        let mut pins = self.pins.lock();
+        let mut pins = self.pins.state.lock();
         if let Some(count) = pins.counts.get_mut(&self.key) {
             *count -= 1;
             if *count == 0 {

@@ -2,9 +2,9 @@
 
 use std::fs::File;
 use std::io;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// A measurement is reused for this long, if it found at least [`AMPLE_BYTES`] free.
@@ -39,13 +39,12 @@ pub struct SpaceCache(Mutex<Option<(Instant, DiskSpace)>>);
 impl SpaceCache {
     /// Returns a recent measurement of ample space, or else the result of `measure`.
     pub fn get<E>(&self, measure: impl FnOnce() -> Result<DiskSpace, E>) -> Result<DiskSpace, E> {
-        let lock = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let now = Instant::now();
-        if let Some((_, space)) = lock().filter(|(at, _)| now < *at + REUSE) {
+        if let Some((_, space)) = self.0.lock().filter(|(at, _)| now < *at + REUSE) {
             return Ok(space);
         }
         let space = measure()?;
-        *lock() = (space.free >= AMPLE_BYTES).then_some((now, space));
+        *self.0.lock() = (space.free >= AMPLE_BYTES).then_some((now, space));
         Ok(space)
     }
 }

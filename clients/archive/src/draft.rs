@@ -4,11 +4,11 @@
 //! command that was killed.
 
 use std::sync::atomic::Ordering;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_client::v1::BeginBackupResponse;
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -111,7 +111,7 @@ impl<'a> Draft<'a> {
     async fn put(&self, path: String, bytes: Bytes) -> Result<(), Error> {
         let (target, (sender, result)) = (self.target.clone(), oneshot::channel());
         {
-            let mut writes = self.writes.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut writes = self.writes.lock();
             while writes.try_join_next().is_some() {}
             // The receiver is gone if the backup has failed meanwhile.
             writes.spawn(async move { drop(sender.send(target.put(&path, bytes).await)) });
@@ -170,7 +170,7 @@ impl<'a> Draft<'a> {
 
     async fn discard(self) {
         let Self { target, name, writes, .. } = self;
-        let writes = writes.into_inner().unwrap_or_else(PoisonError::into_inner);
+        let writes = writes.into_inner();
         // The timeout aborts the writes that are stalled or being retried.
         let _ = timeout(BEST_EFFORT_TIMEOUT, writes.join_all()).await;
         let deletion = async {

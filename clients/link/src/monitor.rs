@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write as _};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::{Finding, Outcome, now_ms};
@@ -127,13 +128,9 @@ impl Monitor {
         &self.name
     }
 
-    fn lock(&self) -> MutexGuard<'_, Progress> {
-        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Sets or clears the problem of `subject`, and logs a new one. Returns the result's value.
     pub(crate) fn report<T>(&self, subject: &str, result: Result<T, impl Display>) -> Option<T> {
-        let problems = &mut self.lock().problems;
+        let problems = &mut self.progress.lock().problems;
         match &result {
             Ok(_) => drop(problems.remove(subject)),
             Err(error) => {
@@ -155,44 +152,44 @@ impl Monitor {
 
     /// Clears the problems whose subjects match.
     pub(crate) fn clear(&self, matches: impl Fn(&str) -> bool) {
-        self.lock().problems.retain(|subject, _| !matches(subject));
+        self.progress.lock().problems.retain(|subject, _| !matches(subject));
     }
 
     pub(crate) fn has_problem(&self, subject: &str) -> bool {
-        self.lock().problems.contains_key(subject)
+        self.progress.lock().problems.contains_key(subject)
     }
 
     pub(crate) fn set_backlog(&self, backlog: impl Into<Option<u64>>) {
-        self.lock().backlog = backlog.into();
+        self.progress.lock().backlog = backlog.into();
     }
 
     /// Records that everything before this time is delivered or copied.
     pub(crate) fn set_caught_up(&self, time_ms: i64) {
-        self.lock().caught_up_ms = Some(time_ms);
+        self.progress.lock().caught_up_ms = Some(time_ms);
     }
 
     pub(crate) fn caught_up_ms(&self) -> Option<i64> {
-        self.lock().caught_up_ms
+        self.progress.lock().caught_up_ms
     }
 
     /// Records contact with a cluster that has no progress to report yet.
     pub(crate) fn set_connected(&self) {
-        self.lock().is_connected = true;
+        self.progress.lock().is_connected = true;
     }
 
     /// Whether the link has reached its cluster, and has no problem.
     pub(crate) fn is_ready(&self) -> bool {
-        let it = self.lock();
+        let it = self.progress.lock();
         let has_progress = it.is_promoted || it.backlog.is_some() || it.caught_up_ms.is_some();
         (it.is_connected || has_progress) && it.problems.is_empty()
     }
 
     pub(crate) fn set_promoted(&self) {
-        *self.lock() = Progress { is_promoted: true, ..Progress::default() };
+        *self.progress.lock() = Progress { is_promoted: true, ..Progress::default() };
     }
 
     pub(crate) fn status(&self) -> Status {
-        let progress = self.lock();
+        let progress = self.progress.lock();
         let shown = progress.problems.iter().take(PROBLEMS_SHOWN_MAX);
         let mut problems: Vec<String> = shown.map(|(it, error)| format!("{it}: {error}")).collect();
         let more = progress.problems.len() - problems.len();
@@ -224,13 +221,13 @@ type Metric = (&'static str, &'static str, fn(&Monitor, &Status) -> u64);
 const METRICS: [Metric; 7] = [
     ("behind_seconds", "Seconds since the link last caught up", |monitor, status| {
         let never = || seconds_since(monitor.started_ms);
-        let is_promoted = monitor.lock().is_promoted;
+        let is_promoted = monitor.progress.lock().is_promoted;
         if is_promoted { 0 } else { status.behind_seconds.unwrap_or_else(never) }
     }),
     ("behind_limit_seconds", "The link's setting behind_max", |_, it| it.behind_limit_seconds),
     ("backlog", "Messages to deliver, or offsets to copy", |_, it| it.backlog.unwrap_or(0)),
     ("problems", "Problems that `kontiki link status` lists", |it, _| {
-        it.lock().problems.len() as u64
+        it.progress.lock().problems.len() as u64
     }),
     ("delivered_total", "Acknowledged messages, copied offsets, or applied backups", |it, _| {
         it.delivered.load(Ordering::Relaxed)

@@ -17,10 +17,11 @@ mod output;
 mod settle;
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_client::{Client, v1};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 pub(crate) use self::config::Section;
@@ -258,7 +259,7 @@ impl Push {
             let started_ms = now_ms();
             partitions = self.client.admin().describe_feed(request).await?.partitions;
             monitor.report("topic", feed.check(&partitions));
-            let mut progress = feed.progress.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut progress = feed.progress.lock();
             caught_up_ms = progress.update(started_ms, &partitions);
         }
         let queue = self.describe(&self.queue).await?;

@@ -1,8 +1,8 @@
 //! Limits the rate of a link.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// Unused time is credited up to this much, because timers are late.
@@ -22,8 +22,7 @@ impl RateLimit {
 
     /// Counts an amount, and returns the time at which the next one may follow.
     pub(crate) fn take(&self, amount: usize) -> Instant {
-        let (mut next, now) =
-            (self.next.lock().unwrap_or_else(PoisonError::into_inner), Instant::now());
+        let (mut next, now) = (self.next.lock(), Instant::now());
         let start = (*next).max(now.checked_sub(BURST).unwrap_or(now));
         *next = start + Duration::from_secs_f64(amount as f64 / self.per_second);
         *next

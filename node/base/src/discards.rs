@@ -5,9 +5,9 @@
 //! Memory: a name and 32 bytes for up to [`OBJECTS_MAX`] objects of each reason.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::Registry;
@@ -99,7 +99,7 @@ impl Discards {
             return;
         }
         self.count(reason, count);
-        let (mut all, now) = (self.lock(), Instant::now());
+        let (mut all, now) = (self.recent.lock(), Instant::now());
         let objects = all.entry(reason).or_default();
         if let Some((at, sum)) = objects.get_mut(object) {
             *sum = count.saturating_add(if now - *at < reason.window() { *sum } else { 0 });
@@ -112,7 +112,7 @@ impl Discards {
     /// Returns the reason, object and count of the recent discards, and forgets the others.
     pub fn recent(&self) -> Vec<(Reason, String, u64)> {
         let mut found = Vec::new();
-        for (reason, objects) in self.lock().iter_mut() {
+        for (reason, objects) in self.recent.lock().iter_mut() {
             objects.retain(|_, (at, _)| at.elapsed() < reason.window());
             found.extend(objects.iter().map(|(name, (_, count))| (*reason, name.clone(), *count)));
         }
@@ -126,10 +126,6 @@ impl Discards {
         counted.for_each(|reason| self.count(reason, 0));
         let help = "Messages and records that did not reach a reader or a full queue, by reason";
         broker.register("discards", help, self.totals.clone());
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Reason, Objects>> {
-        self.recent.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

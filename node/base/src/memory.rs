@@ -9,9 +9,10 @@
 
 use std::fmt;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::counter::{ConstCounter, Counter};
@@ -226,7 +227,7 @@ impl Memory {
 
     /// Describes the shortage, if connections are at their limit or a client was recently rejected.
     pub fn shortage(&self) -> Option<String> {
-        let throttled_at = *self.throttled_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let throttled_at = *self.throttled_at.lock();
         let (lasting, max) = self.connection_usage();
         let effect = if lasting >= max / 20 * 19 {
             "it has little or no room for new connections and streams"
@@ -367,7 +368,7 @@ impl Memory {
             );
             return Error::new(Kind::Invalid, Code::BATCH_TOO_LARGE, detail);
         }
-        *self.throttled_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        *self.throttled_at.lock() = Some(Instant::now());
         let retry_after_ms = self.options.retry_after_ms;
         let detail = format!(
             "this node is low on client memory: {used} bytes in use, {option} = {limit} ({}); \
@@ -396,7 +397,7 @@ impl Memory {
 
     /// Registers a response that may be aborted if its client stops reading it.
     pub fn watch(&self, response: Weak<dyn UnreadResponse>) {
-        let mut unread = self.unread.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut unread = self.unread.lock();
         if unread.all.len() >= unread.sweep_at {
             unread.all.retain(|one| one.strong_count() > 0);
             unread.sweep_at = unread.all.len() * 2 + 64;
@@ -409,7 +410,7 @@ impl Memory {
     fn abort_unread(&self) -> bool {
         let now = Instant::now();
         let all: Vec<Arc<dyn UnreadResponse>> = {
-            let mut unread = self.unread.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut unread = self.unread.lock();
             if unread.scanned_at.is_some_and(|scanned_at| now < scanned_at + SCAN_INTERVAL) {
                 return false;
             }

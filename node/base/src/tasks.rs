@@ -88,7 +88,7 @@ impl Supervisor {
     }
 
     fn report(&self, name: &str, panic: &(dyn Any + Send)) {
-        // Later panics may only be consequences of the first, such as a poisoned lock.
+        // Later panics may only be consequences of the first.
         self.first_panic.send_modify(|first| {
             first.get_or_insert_with(|| named_message(name, panic));
         });

@@ -2,10 +2,11 @@
 //!
 //! A body begins with a stamp: the message's number and its send time.
 
-use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
+use parking_lot::Mutex;
 
 use crate::stats::Latencies;
 
@@ -80,12 +81,12 @@ pub struct SharedLatencies(Arc<Mutex<Latencies>>);
 
 impl SharedLatencies {
     fn record(&self, latency: Duration) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).record(latency);
+        self.0.lock().record(latency);
     }
 
     /// Returns the latencies since the previous call.
     pub fn take(&self) -> Latencies {
-        std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *self.0.lock())
     }
 }
 

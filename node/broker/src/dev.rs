@@ -5,8 +5,10 @@
 
 use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+
+use kontiki_lock::Mutex;
 
 use crate::protocol::Protocol;
 
@@ -48,7 +50,7 @@ impl DevNode {
     /// Sets the address that Kafka clients from `source` have dialed, which their requests do not
     /// reveal. All connections through a container's mapped ports have the same source address.
     pub fn set_kafka_address(&self, source: IpAddr, address: &str) {
-        let mut addresses = self.kafka_addresses();
+        let mut addresses = self.kafka_addresses.lock();
         addresses.retain(|(other, _)| *other != source);
         addresses.truncate(SOURCES_MAX - 1);
         addresses.push_front((source, address.into()));
@@ -64,7 +66,7 @@ impl DevNode {
     ) -> Option<Arc<str>> {
         if protocol == Protocol::Kafka
             && let Some((_, address)) =
-                self.kafka_addresses().iter().find(|it| Some(it.0) == source)
+                self.kafka_addresses.lock().iter().find(|it| Some(it.0) == source)
         {
             return Some(Arc::clone(address));
         }
@@ -72,10 +74,6 @@ impl DevNode {
             return None;
         }
         authority.map(Arc::from).or_else(|| Some(local?.to_string().into()))
-    }
-
-    fn kafka_addresses(&self) -> MutexGuard<'_, VecDeque<(IpAddr, Arc<str>)>> {
-        self.kafka_addresses.lock().expect("nothing panics under this lock")
     }
 }
 

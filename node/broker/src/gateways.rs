@@ -1,11 +1,12 @@
 //! Lets a protocol gateway collect state that each node keeps locally, such as its client
 //! connections. The gateway that asks must check the client's permissions.
 
-use std::sync::{Mutex, OnceLock};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use kontiki_lock::Mutex;
 use kontiki_proto::node::GatewayMessage;
 use kontiki_storage::id::NodeId;
 
@@ -42,15 +43,12 @@ impl Broker {
 
     /// Adds a function that answers the queries that start with `prefix`, and gets their rest. A
     /// node's response is the concatenation of the results of all such functions.
-    ///
-    /// # Panics
-    /// A responder has panicked.
     pub fn add_gateway_responder(
         &self,
         prefix: &'static str,
         responder: impl Fn(&[u8]) -> Bytes + Send + Sync + 'static,
     ) {
-        let mut all = self.responders.by_prefix.lock().expect("no responder panics");
+        let mut all = self.responders.by_prefix.lock();
         all.push((prefix, Box::new(responder)));
     }
 
@@ -71,7 +69,6 @@ impl Broker {
         let Responders { by_prefix, fallback } = &*self.responders;
         let responses: Vec<Bytes> = by_prefix
             .lock()
-            .expect("no responder panics")
             .iter()
             .filter_map(|(prefix, responder)| {
                 request.strip_prefix(prefix.as_bytes()).map(responder)

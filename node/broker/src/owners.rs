@@ -2,9 +2,10 @@
 //! owner still exists. Only the owner's node can answer it.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 /// The start of a query for an owner. The owner's id follows.
 pub(crate) const QUERY: &str = "kontiki.owner:";
@@ -38,17 +39,13 @@ impl OwnerState {
 pub(crate) struct Owners(Arc<Mutex<BTreeMap<String, bool>>>);
 
 impl Owners {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, bool>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn register(&self, id: String) -> Owner {
-        self.lock().insert(id.clone(), false);
+        self.0.lock().insert(id.clone(), false);
         Owner { id, all: self.clone() }
     }
 
     pub(crate) fn respond(&self, id: &[u8]) -> Bytes {
-        Bytes::from_static(match self.lock().get(&*String::from_utf8_lossy(id)) {
+        Bytes::from_static(match self.0.lock().get(&*String::from_utf8_lossy(id)) {
             Some(false) => b"open",
             Some(true) => b"closing",
             None => b"gone",
@@ -70,17 +67,17 @@ impl Owner {
 
     /// Records that the connection has ended.
     pub fn begin_closing(&self) {
-        self.all.lock().insert(self.id.clone(), true);
+        self.all.0.lock().insert(self.id.clone(), true);
     }
 
     /// Whether the connection has ended.
     pub fn is_closing(&self) -> bool {
-        self.all.lock().get(&self.id) == Some(&true)
+        self.all.0.lock().get(&self.id) == Some(&true)
     }
 }
 
 impl Drop for Owner {
     fn drop(&mut self) {
-        self.all.lock().remove(&self.id);
+        self.all.0.lock().remove(&self.id);
     }
 }

@@ -16,9 +16,10 @@ mod reload;
 mod replacement;
 
 use std::io;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::RwLock;
 use rustls::pki_types::{CertificateDer, ServerName};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::client::TlsStream;
@@ -88,7 +89,7 @@ impl Tls {
     }
 
     fn configs(&self) -> Arc<TlsConfigs> {
-        Arc::clone(&self.current.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.current.read())
     }
 
     /// Returns an acceptor for incoming connections, with the current certificate.

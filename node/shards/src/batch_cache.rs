@@ -4,11 +4,11 @@
 //! returned, and soon expires. Scrubs, repairs and copies read the disk instead.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_base::batch::STORED_LIMITS;
+use kontiki_lock::Mutex;
 use kontiki_records::{Batch, Compression, RecordRefs};
 use kontiki_state::partition::read;
 use kontiki_storage::id::Offset;
@@ -98,13 +98,9 @@ impl BatchCache {
         Self { bytes_max: BYTES_MAX.min(client_bytes_max / 8), entries: Mutex::default() }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Entries> {
-        self.entries.lock().expect("nothing panics under this lock")
-    }
-
     /// Returns a batch, which stays cached only if `keep` is set.
     pub(crate) fn get(&self, key: Key, keep: bool) -> Option<OpenBatch> {
-        let mut entries = self.lock();
+        let mut entries = self.entries.lock();
         let batch = entries.remove(key)?;
         if keep {
             entries.insert(key, batch.clone());
@@ -114,7 +110,7 @@ impl BatchCache {
 
     pub(crate) fn insert(&self, key: Key, batch: &OpenBatch) {
         if batch.memory_bytes() <= self.bytes_max / 2 {
-            let mut entries = self.lock();
+            let mut entries = self.entries.lock();
             entries.remove(key);
             entries.insert(key, batch.clone());
             entries.evict(self.bytes_max, 0);
@@ -124,9 +120,9 @@ impl BatchCache {
     /// Removes unused entries. Never returns.
     pub(crate) async fn expire(&self) {
         loop {
-            let uses = self.lock().uses;
+            let uses = self.entries.lock().uses;
             tokio::time::sleep(PERIOD).await;
-            self.lock().evict(self.bytes_max, uses);
+            self.entries.lock().evict(self.bytes_max, uses);
         }
     }
 }
@@ -161,6 +157,6 @@ mod tests {
         cache.insert(key(3), &compressed(30_000));
         cache.insert(key(4), &compressed(60_000));
         let kept = Vec::from_iter((0..5).filter(|it| cache.get(key(*it), false).is_some()));
-        assert_eq!((kept, cache.lock().bytes), (vec![0, 2, 3], 0));
+        assert_eq!((kept, cache.entries.lock().bytes), (vec![0, 2, 3], 0));
     }
 }

@@ -10,11 +10,12 @@ mod task;
 
 use std::collections::VecDeque;
 use std::future::{pending, poll_fn};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_base::batch::BATCH_BYTES;
 use kontiki_base::{Claim, Error, Options};
+use kontiki_lock::Mutex;
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -77,7 +78,7 @@ impl<T: BatchedCall> Batcher<T> {
     ) -> Option<Response<R>> {
         let batcher = T::batcher(service);
         let (admission, task) = {
-            let mut buffer = batcher.lock();
+            let mut buffer = batcher.buffer.lock();
             (buffer.admit(location.partition, call), buffer.task(location.partition))
         };
         if admission != buffer::Admission::First {
@@ -93,23 +94,23 @@ impl<T: BatchedCall> Batcher<T> {
 
     /// Returns the number of buffered messages for all partitions.
     pub fn messages(&self) -> usize {
-        self.lock().messages()
+        self.buffer.lock().messages()
     }
 
     /// Returns the size of a partition's buffered calls.
     pub fn buffered(&self, partition: PartitionId) -> Size {
-        self.lock().size(partition)
+        self.buffer.lock().size(partition)
     }
 
     /// Takes as many of a partition's buffered calls as fit in one command.
     pub fn take(&self, location: PartitionLocation) -> Vec<T> {
         let limit = self.size_max(location);
-        self.lock().take(location.partition, limit)
+        self.buffer.lock().take(location.partition, limit)
     }
 
     /// Takes a partition's buffered calls that match `condition`, in order.
     pub fn take_if(&self, partition: PartitionId, condition: impl Fn(&T) -> bool) -> VecDeque<T> {
-        self.lock().take_if(partition, condition)
+        self.buffer.lock().take_if(partition, condition)
     }
 
     /// Merged records form one batch, which must also fit the topic's `message_bytes_max`.
@@ -123,7 +124,7 @@ impl<T: BatchedCall> Batcher<T> {
     async fn next_is_due(&self, location: PartitionLocation, last_sent: Instant, is_spaced: bool) {
         let router = &self.node.router;
         let buffered =
-            |size| poll_fn(move |it| self.lock().poll_size(location.partition, size, it));
+            |size| poll_fn(move |it| self.buffer.lock().poll_size(location.partition, size, it));
         buffered(Size::default()).await;
         let due = router.next_command_at(location.shard, last_sent, !is_spaced);
         match due.filter(|_| router.checks_order(location.shard)) {
@@ -132,10 +133,6 @@ impl<T: BatchedCall> Batcher<T> {
             // A batch that becomes full goes earlier.
             Some(due) => timeout_at(due, buffered(self.size_max(location))).await.unwrap_or(()),
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, CallBuffer<T>> {
-        self.buffer.lock().expect("nothing panics under this lock")
     }
 }
 
@@ -173,7 +170,7 @@ impl<T: BatchedCall> Window<T> {
 
     /// Returns taken calls to the front of the buffer, even if that exceeds its limit.
     pub fn put_back(&self, calls: Vec<T>) {
-        T::batcher(&self.service).lock().put_back(self.location.partition, calls);
+        T::batcher(&self.service).buffer.lock().put_back(self.location.partition, calls);
     }
 
     async fn run(mut self) {
@@ -192,7 +189,7 @@ impl<T: BatchedCall> Window<T> {
                     T::finish(&mut self, command, reply).await;
                     continue;
                 }
-            } else if batcher.lock().end_if_empty(self.location.partition) {
+            } else if batcher.buffer.lock().end_if_empty(self.location.partition) {
                 self.has_ended = true;
                 return;
             }
@@ -204,7 +201,7 @@ impl<T: BatchedCall> Window<T> {
 impl<T: BatchedCall> Drop for Window<T> {
     fn drop(&mut self) {
         if !self.has_ended {
-            T::batcher(&self.service).lock().remove(self.location.partition);
+            T::batcher(&self.service).buffer.lock().remove(self.location.partition);
         }
     }
 }

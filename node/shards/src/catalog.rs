@@ -1,10 +1,11 @@
 //! This node's in-memory copy of the catalog.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 
 use kontiki_base::error;
+use kontiki_lock::RwLock;
 use kontiki_state::catalog::{Catalog, CatalogVersion, FeatureLevel, ReplicaOrders};
 use kontiki_state::mutant::{self, Mutant};
 use kontiki_state::settings::Settings;
@@ -46,7 +47,7 @@ pub struct CatalogCopy {
     /// Set once the cluster is known to have reached [`FeatureLevel::FLOOR`].
     floor: SetOnce<()>,
     /// The replica orders of the version that was last asked for.
-    orders: Mutex<Option<(CatalogVersion, Arc<ReplicaOrders>)>>,
+    orders: parking_lot::Mutex<Option<(CatalogVersion, Arc<ReplicaOrders>)>>,
 }
 
 struct CopyState {
@@ -109,28 +110,20 @@ impl CatalogCopy {
             may_be_restoring: AtomicBool::new(false),
             has_reused_ids: AtomicBool::new(false),
             floor: SetOnce::new(),
-            orders: Mutex::default(),
+            orders: parking_lot::Mutex::default(),
         }))
-    }
-
-    fn state(&self) -> RwLockReadGuard<'_, CopyState> {
-        self.state.read().expect("nothing panics under this lock")
-    }
-
-    fn state_mut(&self) -> RwLockWriteGuard<'_, CopyState> {
-        self.state.write().expect("no panic unwinds through this lock")
     }
 
     /// Runs a closure on the catalog under a read lock. Not reentrant.
     pub fn read<T>(&self, read: impl FnOnce(&Catalog) -> T) -> T {
-        read(self.state().visible())
+        read(self.state.read().visible())
     }
 
     /// Returns the replica orders. They are computed once per version, because that balances the
     /// leaders of all shards.
     pub fn replica_orders(&self) -> Arc<ReplicaOrders> {
         self.read(|catalog| {
-            let mut cached = self.orders.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut cached = self.orders.lock();
             cached.take_if(|(version, _)| *version != catalog.version());
             let compute = || (catalog.version(), Arc::new(ReplicaOrders::of(catalog)));
             Arc::clone(&cached.get_or_insert_with(compute).1)
@@ -139,7 +132,7 @@ impl CatalogCopy {
 
     /// Runs a closure under the write lock. Only for the state machine of shard 0.
     pub fn write<T>(&self, write: impl FnOnce(&mut ShardMachine) -> T) -> T {
-        let mut state = self.state_mut();
+        let mut state = self.state.write();
         let output = write(&mut state.machine);
         self.update_flags(&state);
         output
@@ -209,7 +202,7 @@ impl CatalogCopy {
     /// Installs the catalog state of a new replica. Readers keep seeing the previous state until
     /// the new one has caught up.
     pub(crate) fn load(&self, loaded: ShardMachine) {
-        let mut state = self.state_mut();
+        let mut state = self.state.write();
         let before = std::mem::replace(&mut state.machine, loaded);
         state.previous.get_or_insert_with(|| Box::new(before));
         state.catch_up();
@@ -219,20 +212,20 @@ impl CatalogCopy {
     /// Whether the catalog's replica is being rebuilt, so that readers still see the state from
     /// before the rebuild.
     pub(crate) fn is_behind(&self) -> bool {
-        self.state().previous.is_some()
+        self.state.read().previous.is_some()
     }
 
     /// If this node's catalog replica is being rebuilt and has caught up, switches readers to it.
     /// Returns whether it did. Called after entries are applied.
     pub(crate) fn catch_up(&self) -> bool {
-        self.is_behind() && self.state_mut().catch_up()
+        self.is_behind() && self.state.write().catch_up()
     }
 
     /// Clears this node's copy of the catalog and marks it as stale. Called when the node rejoins
     /// the cluster without its data.
     pub fn reset(&self) {
         self.lease_end_ms.store(0, Ordering::Release);
-        let mut state = self.state_mut();
+        let mut state = self.state.write();
         if let Some(known) = state.machine.catalog() {
             state.machine = ShardMachine::Catalog(known.emptied());
         }

@@ -2,9 +2,10 @@
 //! recheck periodically.
 
 use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 
+use kontiki_lock::{Mutex, MutexGuard};
 use kontiki_storage::id::PartitionId;
 use tokio::sync::Notify;
 
@@ -25,7 +26,7 @@ pub struct ChangeHub {
 impl ChangeHub {
     fn stripe(&self, partition: PartitionId) -> MutexGuard<'_, Waiters> {
         let stripe = &self.stripes[(partition.0 % STRIPES as u64) as usize];
-        stripe.lock().expect("nothing panics under this lock")
+        stripe.lock()
     }
 
     /// Subscribes to all later changes of these partitions.
@@ -53,7 +54,7 @@ impl ChangeHub {
     /// Wakes all waiters, for example after a snapshot is installed or a leader changes.
     pub fn all_changed(&self) {
         for stripe in &self.stripes {
-            let stripe = stripe.lock().expect("nothing panics under this lock");
+            let stripe = stripe.lock();
             for notify in stripe.values().flat_map(BTreeMap::values) {
                 notify.notify_one();
             }

@@ -158,7 +158,7 @@ impl Machine for CatalogReplica {
 }
 
 /// Changes the node's copy of the catalog. If `change` panics, the stored catalog is restored
-/// before the lock is released, so that readers find neither a poisoned lock nor a partial change.
+/// before the lock is released, so that the node keeps running and readers find no partial change.
 fn change_catalog(
     catalog: &CatalogCopy,
     view: &dyn View,

@@ -14,13 +14,14 @@ mod turns;
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::task::AtomicWaker;
 use kontiki_base::{Code, Error, Kind};
+use kontiki_lock::Mutex;
 use kontiki_proto::node::{ConsumeResponse, Credit, ReadResponse};
 use kontiki_raft::SendWindow;
 use prometheus_client::metrics::counter::Counter;
@@ -103,10 +104,6 @@ impl Outbox {
         Arc::new(Self { state: Mutex::new(state), sender: AtomicWaker::new(), waits })
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("nothing panics under this lock")
-    }
-
     /// Adds a read, and returns its credit. From the first one that `has_window`, the stream does.
     pub(crate) fn open(
         &self,
@@ -114,24 +111,24 @@ impl Outbox {
         credit: Credit,
         has_window: bool,
     ) -> watch::Receiver<Credit> {
-        let ((credit, credits), mut state) = (watch::channel(credit), self.lock());
+        let ((credit, credits), mut state) = (watch::channel(credit), self.state.lock());
         state.has_window |= has_window;
         state.reads.insert(id, Read { credit, responses: VecDeque::new() });
         credits
     }
 
     pub(crate) fn set_credit(&self, id: u64, credit: Credit) {
-        self.lock().reads.get(&id).map(|read| read.credit.send_replace(credit));
+        self.state.lock().reads.get(&id).map(|read| read.credit.send_replace(credit));
     }
 
     /// Cancels a read, and discards its unsent responses.
     pub(crate) fn cancel(&self, id: u64) {
-        self.lock().cancel(id);
+        self.state.lock().cancel(id);
     }
 
     /// Cancels all reads, and ends the stream.
     pub(crate) fn close(&self) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.is_closed = true;
         while let Some((&id, _)) = state.reads.first_key_value() {
             state.cancel(id);
@@ -141,7 +138,7 @@ impl Outbox {
     }
 
     pub(crate) fn on_receipts(&self, count: u32) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         (0..count).for_each(|_| state.window.on_receipt());
         state.grant_turns();
         drop(state);
@@ -151,7 +148,7 @@ impl Outbox {
     /// Returns the stream's next message.
     pub(crate) fn poll_next(&self, context: &Context<'_>) -> Poll<Option<ConsumeResponse>> {
         self.sender.register(context.waker());
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if state.is_closed {
             return Poll::Ready(None);
         }
@@ -253,14 +250,14 @@ impl Flow {
 
     /// Returns the size to which a response should be cut now.
     pub fn room(&self) -> u64 {
-        let state = self.outbox.lock();
+        let state = self.outbox.state.lock();
         state.turns.free(state.backlog_limit()).max(state.fragment_bytes() as u64)
     }
 
     /// Asks for a turn to send `bytes`. If it has to wait, `wake` is notified when it is granted.
     #[must_use]
     pub fn reserve(&self, bytes: u64, wake: &Arc<Notify>) -> Reservation {
-        let mut state = self.outbox.lock();
+        let mut state = self.outbox.state.lock();
         let limit = state.backlog_limit();
         let (ticket, charge) = state.turns.reserve(self.key, bytes, limit, wake);
         let has_waited = state.turns.is_waiting(ticket);
@@ -281,13 +278,13 @@ impl Flow {
 
     /// Queues a response of the read `id`. Returns false if that was canceled.
     pub(crate) fn send(&self, id: u64, response: ReadResponse, is_last: bool) -> bool {
-        let (bytes, mut state) = (response.encoded_len(), self.outbox.lock());
+        let (bytes, mut state) = (response.encoded_len(), self.outbox.state.lock());
         let mut unsent = None;
         if state.has_window && bytes > state.window.unsplit_bytes_max() {
             // Other reads must not wait for the copy.
             drop(state);
             unsent = Some(Bytes::from(response.encode_to_vec()));
-            state = self.outbox.lock();
+            state = self.outbox.state.lock();
         }
         let State { reads, turns, ready, window, ticked_at, sent_bytes, .. } = &mut *state;
         let Some(read) = reads.get_mut(&id) else { return false };
@@ -344,13 +341,13 @@ impl Reservation {
 
     /// Whether the turn has come.
     pub fn is_granted(&self) -> bool {
-        !self.has_waited || !self.flow.outbox.lock().turns.is_waiting(self.ticket)
+        !self.has_waited || !self.flow.outbox.state.lock().turns.is_waiting(self.ticket)
     }
 }
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        let mut state = self.flow.outbox.lock();
+        let mut state = self.flow.outbox.state.lock();
         state.turns.release(self.ticket, self.charge);
         state.grant_turns();
     }

@@ -1,10 +1,10 @@
 //! Logs schema violations at a limited rate. Some clients, such as librdkafka, do not show the
 //! node's error text, so the log is where their users find the reason.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use kontiki_base::validator::Mismatch;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// Minimum time between two warnings for one destination.
@@ -29,7 +29,7 @@ impl RefusalLog {
     }
 
     fn admit(&self, destination: &str) -> bool {
-        let mut recent = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut recent = self.0.lock();
         let now = Instant::now();
         recent.retain(|(_, at)| now < *at + INTERVAL);
         if recent.len() >= WARNINGS_MAX || recent.iter().any(|(name, _)| name == destination) {

@@ -22,12 +22,13 @@ mod read;
 mod window;
 
 use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, RwLock};
 
 use bytes::Bytes;
 use kontiki_base::options::RouteOptions;
 use kontiki_base::{Budget, Code, Error, Kind, Supervisor};
+use kontiki_lock::RwLock;
 use kontiki_proto::node::peer_client::PeerClient;
 use kontiki_raft::{Dialer, PeerChannel, RaftNode};
 use kontiki_state::queue::ConsumerWakeup;
@@ -215,12 +216,10 @@ impl Router {
 
     fn pipeline(&self, shard: ShardId) -> Arc<Pipeline> {
         let pipelines = &self.0.pipelines;
-        if let Some(pipeline) =
-            pipelines.read().expect("nothing panics under this lock").get(&shard)
-        {
+        if let Some(pipeline) = pipelines.read().get(&shard) {
             return Arc::clone(pipeline);
         }
-        let mut pipelines = pipelines.write().expect("nothing panics under this lock");
+        let mut pipelines = pipelines.write();
         let create = || Arc::new(Pipeline::new(shard, self.0.sender));
         Arc::clone(pipelines.entry(shard).or_insert_with(create))
     }

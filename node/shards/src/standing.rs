@@ -5,11 +5,12 @@
 //! count against the read budget of the consumer's node.
 
 use std::fmt;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use kontiki_base::Error;
+use kontiki_lock::Mutex;
 pub use kontiki_proto::node::Credit;
 use kontiki_proto::node::ReadResponse;
 use tokio::sync::{mpsc, watch};
@@ -79,7 +80,7 @@ impl Inbox {
     pub fn grant(&self, credit: Credit) {
         let credit = Credit { taken_bytes: self.taken_bytes, ..credit };
         self.credit.send_replace(credit);
-        if let Some(remote) = &*self.remote.lock().expect("nothing panics under this lock") {
+        if let Some(remote) = &*self.remote.lock() {
             remote.grant(credit);
         }
     }
@@ -154,7 +155,7 @@ impl DeliverySender {
     /// Passes every credit after the last result of [`Self::credit`] to another node.
     pub(crate) fn forward_credit(&mut self, receive: RemoteReceive) {
         let Sink::Inbox(_, _, remote) = &self.sink else { return };
-        let mut remote = remote.lock().expect("nothing panics under this lock");
+        let mut remote = remote.lock();
         if self.credits.has_changed().unwrap_or(false) {
             let credit = *self.credits.borrow_and_update();
             receive.grant(credit);

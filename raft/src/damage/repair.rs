@@ -224,7 +224,7 @@ async fn replace(
     // The replica may have been replaced meanwhile, and its successor has another lock.
     let shard = node.shard(owner.space.shard).ok_or_else(Error::stopped)?;
     let moved = blocking::run(|| {
-        let _guard = shard.0.lock.lock().expect("no code panics while it holds the apply lock");
+        let _guard = shard.0.lock.lock();
         staging.accounting.relocate(staging.engine.as_ref(), owner.space, &relocation)
     })?;
     if moved > 0 {

@@ -38,7 +38,7 @@ impl Damage {
 impl DamageMonitor {
     /// Returns a segment to verify, unless too many records are waiting for their repair.
     fn next_suspect(&self) -> Option<SegmentId> {
-        let mut records = self.records();
+        let mut records = self.records.lock();
         if records.damaged.len() < RECORDS_MAX / 2 { records.suspects.pop_first() } else { None }
     }
 
@@ -87,7 +87,7 @@ impl RaftNode {
     ) -> Result<(), RepairError> {
         let monitor = &self.0.damage;
         let mut peers = monitor.peers.lock().await;
-        let mut damage = monitor.records().damaged.get(&location).copied().unwrap_or_default();
+        let mut damage = monitor.records.lock().damaged.get(&location).copied().unwrap_or_default();
         let is_lost = damage.batch.is_some_and(|batch| batch.is_lost);
         let interval = if is_lost { lost_interval } else { RETRY_INTERVAL };
         let may_search = damage.searched_at.is_none_or(|at| at.elapsed() >= interval);
@@ -97,23 +97,23 @@ impl RaftNode {
             monitor.record(location, damage);
             return Err(damage.error());
         }
-        monitor.records().damaged.remove(&location);
+        monitor.records.lock().damaged.remove(&location);
         if outcome == Outcome::Readable { Ok(()) } else { Err(RepairError::Unavailable) }
     }
 
     /// Returns the batches that are known to be damaged on this node.
     pub fn damaged_batches(&self) -> Vec<DamagedBatch> {
-        self.0.damage.records().damaged.values().filter_map(|damage| damage.batch).collect()
+        self.0.damage.records.lock().damaged.values().filter_map(|damage| damage.batch).collect()
     }
 
     /// Returns the lost batches, except those whose read error may still be transient.
     pub fn permanently_lost_batches(&self) -> Vec<DamagedBatch> {
-        self.0.damage.records().damaged.values().filter_map(Damage::permanent_loss).collect()
+        self.0.damage.records.lock().damaged.values().filter_map(Damage::permanent_loss).collect()
     }
 
     /// Whether this node may have a damaged batch of `shard` that another replica can still repair.
     pub fn awaits_repair(&self, shard: ShardId) -> bool {
-        self.0.damage.records().damaged.values().any(|damage| {
+        self.0.damage.records.lock().damaged.values().any(|damage| {
             damage.batch.is_none_or(|it| it.shard == shard) && damage.permanent_loss().is_none()
         })
     }
@@ -135,7 +135,8 @@ pub(crate) fn run(
         loop {
             // The timeout is the normal way to continue.
             let _ = tokio::time::timeout(BACKGROUND_INTERVAL, monitor.found.notified()).await;
-            let damaged: Vec<PayloadLocation> = monitor.records().damaged.keys().copied().collect();
+            let damaged: Vec<PayloadLocation> =
+                monitor.records.lock().damaged.keys().copied().collect();
             for location in damaged {
                 let Some(node) = node.upgrade().map(RaftNode) else { return };
                 // The outcome is logged and recorded.

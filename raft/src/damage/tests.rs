@@ -234,5 +234,5 @@ async fn a_payload_that_a_failed_sync_has_dropped_is_not_reported_as_damaged() {
     disk.faults().fail_next_sync(Device::Payloads);
     monitor.sync().await.unwrap_err();
     assert!(matches!(monitor.read(location), Err(Error::Poisoned(_))));
-    assert!(monitor.records().damaged.is_empty());
+    assert!(monitor.records.lock().damaged.is_empty());
 }

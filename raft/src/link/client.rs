@@ -3,10 +3,11 @@
 mod connect;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, RwLock};
 use std::time::Duration;
 
+use kontiki_lock::{Mutex, RwLock};
 use kontiki_proto::node::{Frame, FrameKind};
 use kontiki_storage::id::NodeId;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -145,11 +146,11 @@ impl Links {
 
     /// Sets this node's cluster id. Connections to peers are opened only after it is set.
     pub(crate) fn set_cluster(&self, id: &str) {
-        id.clone_into(&mut self.cluster.write().expect("nothing panics under this lock"));
+        id.clone_into(&mut self.cluster.write());
     }
 
     pub(crate) fn cluster(&self) -> String {
-        self.cluster.read().expect("nothing panics under this lock").clone()
+        self.cluster.read().clone()
     }
 
     /// Returns the time for which this node refuses to vote after responding to a leader.
@@ -168,7 +169,7 @@ impl Links {
     pub(crate) fn set_peer_promise(&self, link: &Link, promise_ms: u32) {
         // Take the write lock, so that concurrent calls cannot store an outdated
         // `shortest_promise_ms`.
-        let links = self.links.write().expect("nothing panics under this lock");
+        let links = self.links.write();
         link.promise_ms.store(promise_ms, Ordering::SeqCst);
         let peers = links.values().map(|link| link.promise_ms.load(Ordering::SeqCst));
         let shortest = peers.chain([self.promise_ms]).min().unwrap_or_default();
@@ -201,19 +202,19 @@ impl Links {
     }
 
     pub(super) fn all(&self) -> Vec<Arc<Link>> {
-        self.links.read().expect("nothing panics under this lock").values().cloned().collect()
+        self.links.read().values().cloned().collect()
     }
 
     pub(crate) fn get(&self, node: NodeId) -> Option<Arc<Link>> {
-        self.links.read().expect("nothing panics under this lock").get(&node).cloned()
+        self.links.read().get(&node).cloned()
     }
 
     /// Opens links to new peers, closes links to removed peers, and reconnects on address changes.
     pub(crate) fn set_peers(self: &Arc<Self>, peers: &BTreeMap<NodeId, String>) {
         if let Some(address) = peers.get(&self.own) {
-            self.own_address.write().expect("nothing panics under this lock").clone_from(address);
+            self.own_address.write().clone_from(address);
         }
-        let mut links = self.links.write().expect("nothing panics under this lock");
+        let mut links = self.links.write();
         links.retain(|node, link| {
             let is_member = peers.contains_key(node);
             if !is_member {
@@ -261,10 +262,6 @@ impl Links {
 }
 
 impl Link {
-    fn lock(&self) -> std::sync::MutexGuard<'_, Option<Connection>> {
-        self.connection.lock().expect("nothing panics under this lock")
-    }
-
     /// Returns the address to which calls for the peer are sent: its own, or its relay's.
     pub(crate) fn address(&self) -> String {
         self.relay_address.borrow().clone().unwrap_or_else(|| self.address.borrow().clone())
@@ -284,37 +281,37 @@ impl Link {
     }
 
     pub(crate) fn is_up(&self) -> bool {
-        self.lock().is_some()
+        self.connection.lock().is_some()
     }
 
-    pub(crate) fn lost_at(&self) -> std::sync::MutexGuard<'_, Option<Instant>> {
-        self.lost_at.lock().expect("nothing panics under this lock")
+    pub(crate) fn lost_at(&self) -> kontiki_lock::MutexGuard<'_, Option<Instant>> {
+        self.lost_at.lock()
     }
 
-    pub(super) fn advertised(&self) -> std::sync::MutexGuard<'_, Option<String>> {
-        self.advertised.lock().expect("nothing panics under this lock")
+    pub(super) fn advertised(&self) -> kontiki_lock::MutexGuard<'_, Option<String>> {
+        self.advertised.lock()
     }
 
-    pub(super) fn contact(&self) -> std::sync::MutexGuard<'_, Contact> {
-        self.contact.lock().expect("nothing panics under this lock")
+    pub(super) fn contact(&self) -> kontiki_lock::MutexGuard<'_, Contact> {
+        self.contact.lock()
     }
 
     /// Returns how long entries have recently waited for this link; `None` while it is down.
     pub(super) fn send_delay(&self) -> Option<Duration> {
-        Some(self.lock().as_ref()?.outbox.wait())
+        Some(self.connection.lock().as_ref()?.outbox.wait())
     }
 
     fn disconnect(&self) {
         let was_relayed = self.relay_address.send_replace(None).is_some();
         self.contact().on_disconnected(was_relayed);
         // Dropping the connection's state fails all requests and streams that are waiting on it.
-        if let Some(connection) = self.lock().take() {
+        if let Some(connection) = self.connection.lock().take() {
             connection.outbox.close();
         }
     }
 
     fn deliver(&self, frames: Vec<Frame>) {
-        let mut guard = self.lock();
+        let mut guard = self.connection.lock();
         let Some(connection) = guard.as_mut() else { return };
         connection.received_at = Instant::now();
         for listener in connection.listeners.drain(..) {
@@ -342,7 +339,7 @@ impl Link {
     ) -> Option<bool> {
         let (listener, response) = oneshot::channel();
         let deadline = {
-            let mut guard = self.lock();
+            let mut guard = self.connection.lock();
             let connection = guard.as_mut()?;
             let deadline = connection.received_at + silence_max;
             if connection.received_at >= since || Instant::now() >= deadline {
@@ -370,7 +367,7 @@ impl Link {
         let call_guard = CallGuard { link: self, session: frame.session };
         if frame.kind != FrameKind::TransferLeader as i32 {
             frames.send(frame).await.map_err(|_| self.unreachable(DISCONNECTED_ERROR))?;
-        } else if let Some(connection) = self.lock().as_ref() {
+        } else if let Some(connection) = self.connection.lock().as_ref() {
             // The successor needs the entries that are queued for it, and waits only briefly.
             connection.outbox.push(frame, Priority::Client);
         }
@@ -386,7 +383,7 @@ impl Link {
         let (frame, frames, receiver) = self.register_call(frame)?;
         let call_guard = CallGuard { link: self, session: frame.session };
         let first = {
-            let mut heartbeats = self.heartbeats.lock().expect("nothing panics under this lock");
+            let mut heartbeats = self.heartbeats.lock();
             heartbeats.push(frame);
             heartbeats.len() == 1
         };
@@ -394,9 +391,7 @@ impl Link {
             let link = self.clone();
             tokio::spawn(async move {
                 tokio::time::sleep(link.heartbeat_linger).await;
-                let heartbeats = std::mem::take(
-                    &mut *link.heartbeats.lock().expect("nothing panics under this lock"),
-                );
+                let heartbeats = std::mem::take(&mut *link.heartbeats.lock());
                 for frame in heartbeats {
                     // A send error is ignored: it means that the connection closed, which already
                     // fails the waiting caller.
@@ -413,7 +408,7 @@ impl Link {
     ) -> Result<(Frame, mpsc::Sender<Frame>, oneshot::Receiver<Frame>), Unreachable> {
         frame.session = self.sessions.fetch_add(1, Ordering::Relaxed);
         let (sender, receiver) = oneshot::channel();
-        let mut guard = self.lock();
+        let mut guard = self.connection.lock();
         let connection = guard.as_mut().ok_or_else(|| self.unreachable(DISCONNECTED_ERROR))?;
         connection.calls.insert(frame.session, sender);
         Ok((frame, connection.control.clone(), receiver))
@@ -442,7 +437,7 @@ impl Link {
     ) -> Result<AppendSession, Unreachable> {
         let id = self.sessions.fetch_add(1, Ordering::Relaxed);
         let (sender, responses) = mpsc::channel(window + 1);
-        let mut guard = self.lock();
+        let mut guard = self.connection.lock();
         let connection = guard.as_mut().ok_or_else(|| self.unreachable(DISCONNECTED_ERROR))?;
         connection.streams.insert(id, sender);
         let close = Frame {
@@ -461,7 +456,11 @@ impl Link {
 impl AppendSession {
     pub(super) fn send(&self, frame: Frame, priority: Priority) -> Result<(), Unreachable> {
         let is_queued = if mutant::is(Mutant::HeartbeatsBehindEntries) {
-            self.link.lock().as_ref().is_some_and(|it| it.control.try_send(frame).is_ok())
+            self.link
+                .connection
+                .lock()
+                .as_ref()
+                .is_some_and(|it| it.control.try_send(frame).is_ok())
         } else {
             self.outbox.push(frame, priority)
         };
@@ -480,7 +479,7 @@ impl AppendSession {
 
 impl Drop for AppendSession {
     fn drop(&mut self) {
-        if let Some(connection) = self.link.lock().as_mut() {
+        if let Some(connection) = self.link.connection.lock().as_mut() {
             connection.streams.remove(&self.id);
         }
         self.outbox.push(std::mem::take(&mut self.close), Priority::Client);
@@ -495,7 +494,7 @@ struct CallGuard<'a> {
 
 impl Drop for CallGuard<'_> {
     fn drop(&mut self) {
-        if let Some(connection) = self.link.lock().as_mut() {
+        if let Some(connection) = self.link.connection.lock().as_mut() {
             connection.calls.remove(&self.session);
         }
     }

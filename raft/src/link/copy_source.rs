@@ -1,10 +1,11 @@
 //! The storage and the rate limit that all snapshots and range copies of a sending node share.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use kontiki_lock::Mutex;
 use kontiki_storage::id::NodeId;
 use prometheus_client::metrics::counter::Counter;
 use tokio::time::Instant;
@@ -76,7 +77,7 @@ impl CopySource {
         let configured = Some(self.configured_rate).filter(|rate| *rate > 0);
         let rate =
             throttle.map(|rate| rate.max(1)).into_iter().chain(configured).min().unwrap_or(0);
-        let mut next = self.next_part_at.lock().expect("nothing panics under this lock");
+        let mut next = self.next_part_at.lock();
         if self.bytes_per_second.swap(rate, Ordering::Relaxed) != rate {
             *next = Instant::now();
         }
@@ -86,14 +87,14 @@ impl CopySource {
     /// This node can remove segments only while none of its shards has a snapshot open.
     pub(crate) fn pause(&self, node: NodeId, attempt: Duration) {
         let until = Instant::now() + (attempt * 2).clamp(PAUSE_MIN, PAUSE_MAX);
-        let mut paused = self.paused_until.lock().expect("nothing panics under this lock");
+        let mut paused = self.paused_until.lock();
         paused.retain(|_, until| *until > Instant::now());
         paused.entry(node).and_modify(|at| *at = until.max(*at)).or_insert(until);
     }
 
     /// Returns the end of the [pause](Self::pause) of copies to `node`, if one is in effect.
     pub(crate) fn paused_until(&self, node: NodeId) -> Option<Instant> {
-        let paused = self.paused_until.lock().expect("nothing panics under this lock");
+        let paused = self.paused_until.lock();
         paused.get(&node).copied().filter(|until| *until > Instant::now())
     }
 
@@ -110,7 +111,7 @@ impl CopySource {
     /// no limit. Callers first wait for an earlier result, or failing ones would delay all others.
     pub(super) fn reserve(&self, bytes: u64) -> Option<Instant> {
         let rate = Some(self.rate()).filter(|rate| *rate > 0)?;
-        let mut next = self.next_part_at.lock().expect("nothing panics under this lock");
+        let mut next = self.next_part_at.lock();
         *next = (*next).max(Instant::now()) + Duration::from_secs_f64(bytes as f64 / rate as f64);
         Some(*next)
     }

@@ -2,8 +2,8 @@
 //! this node's id and address as one of its members.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard};
 
+use kontiki_lock::Mutex;
 use kontiki_proto::node::Hello;
 use kontiki_storage::id::NodeId;
 
@@ -37,7 +37,7 @@ impl ForeignCallers {
     /// Records a connection attempt by a node of another cluster. If this node has joined a cluster
     /// (`is_member`), also logs an error, once per connecting node.
     pub(crate) fn record(&self, hello: &Hello, is_member: bool) {
-        let (node, mut entries) = (NodeId(hello.from_node), self.lock());
+        let (node, mut entries) = (NodeId(hello.from_node), self.0.lock());
         if entries.len() >= CALLERS_MAX && !entries.contains_key(&node) {
             return;
         }
@@ -55,7 +55,7 @@ impl ForeignCallers {
 
     /// Returns all nodes of other clusters that tried to connect since the process started.
     pub fn list(&self) -> Vec<ForeignCaller> {
-        self.lock().values().map(|entry| entry.caller.clone()).collect()
+        self.0.lock().values().map(|entry| entry.caller.clone()).collect()
     }
 
     /// Returns the nodes of other clusters that tried to connect since the last call of this
@@ -63,10 +63,6 @@ impl ForeignCallers {
     pub fn take_recent(&self) -> Vec<ForeignCaller> {
         let take =
             |it: &mut CallerRecord| std::mem::take(&mut it.recent).then(|| it.caller.clone());
-        self.lock().values_mut().filter_map(take).collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, CallerRecord>> {
-        self.0.lock().expect("nothing panics under this lock")
+        self.0.lock().values_mut().filter_map(take).collect()
     }
 }

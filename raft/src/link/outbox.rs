@@ -8,10 +8,11 @@ mod tests;
 mod window;
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{self, Stream};
+use kontiki_lock::Mutex;
 use kontiki_proto::node::{Frame, FrameKind, Frames};
 use kontiki_storage::id::{NodeId, ReplicaId};
 use tokio::sync::Notify;
@@ -78,12 +79,8 @@ impl Outbox {
         Arc::new(Self { own, load, state: Mutex::new(state), wake: Notify::new() })
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("nothing panics under this lock")
-    }
-
     fn update<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
-        let result = change(&mut self.lock());
+        let result = change(&mut self.state.lock());
         self.wake.notify_one();
         result
     }
@@ -121,14 +118,14 @@ impl Outbox {
 
     /// Returns when the last frame of `shard` left its queue; the current time if one still waits.
     pub(super) fn drained_at(&self, shard: u32) -> Option<Instant> {
-        let state = self.lock();
+        let state = self.state.lock();
         let queue = state.shards.get(&shard)?;
         if queue.frames.is_empty() { queue.sent_at } else { Some(Instant::now()) }
     }
 
     /// Returns how long clients' entries have recently waited here.
     pub(super) fn wait(&self) -> Duration {
-        self.lock().wait.get()
+        self.state.lock().wait.get()
     }
 
     /// Returns the messages of the connection.
@@ -151,7 +148,7 @@ impl Outbox {
 
     /// Takes the frames that may be sent now; `None` once the outbox is closed.
     fn next_batch(&self) -> Option<Vec<Frame>> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let (mut batch, mut bytes) = (Vec::new(), 0);
         loop {
             if state.window.request_receipt() {

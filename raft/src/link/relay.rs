@@ -6,11 +6,12 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::future::poll_fn;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use futures_util::future::{Either, MapOk, TryFutureExt as _};
+use kontiki_lock::Mutex;
 use kontiki_proto::node::raft_server;
 use kontiki_storage::id::NodeId;
 use tokio::time::Instant;
@@ -87,7 +88,7 @@ impl<S: NamedService> Relay<S> {
         header(TO_CLUSTER).filter(|id| *id == self.links.cluster())?;
         let address = self.links.get(NodeId(header(TO_NODE)?.parse().ok()?))?.direct_address()?;
         let channels = (self.lookup)(request.extensions())?;
-        let mut channels = channels.0.lock().expect("nothing panics under this lock");
+        let mut channels = channels.0.lock();
         let dial = |(address, is_raft): &(String, bool)| {
             let dialer = self.links.dialer();
             // Snapshots and entries need the longer timeouts.

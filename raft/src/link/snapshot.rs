@@ -1,10 +1,11 @@
 //! Sends one snapshot of one shard over a dedicated connection: as a [range copy](super::ranges)
 //! if possible, and otherwise whole.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream;
+use kontiki_lock::Mutex;
 use kontiki_proto::node::SnapshotPart;
 use kontiki_proto::node::raft_client::RaftClient;
 use kontiki_proto::node::snapshot_part::{Head, Row};
@@ -263,13 +264,13 @@ async fn send_whole(
     let parts = stream::unfold(state, |(head, mut parts, read_error)| async move {
         let part = if head.is_some() { Ok(head) } else { parts.next().await };
         let part = part.unwrap_or_else(|error| {
-            *read_error.lock().expect("nothing panics under this lock") = Some(error);
+            *read_error.lock() = Some(error);
             None
         });
         Some((part?, (None, parts, read_error)))
     });
     let sent = client.snapshot(parts).await;
-    if let Some(error) = read_error.lock().expect("nothing panics under this lock").take() {
+    if let Some(error) = read_error.lock().take() {
         return Err(SendError::Read(error));
     }
     Ok(sent?.into_inner().reply)

@@ -1,7 +1,7 @@
 //! Link tests between real nodes: stale DNS names, partial network partitions and snapshots.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream;
@@ -11,6 +11,7 @@ use kontiki_proto::node::snapshot_part::Head;
 use kontiki_storage::id::{NodeId, Offset, PartitionId, ReplicaId, ShardId};
 use kontiki_storage::memory::Disk;
 use kontiki_storage::{Family, WriteBatch, key};
+use parking_lot::Mutex;
 use tokio::net::TcpListener;
 use tonic::transport::{Channel, Endpoint};
 
@@ -28,19 +29,19 @@ struct Resolver {
 
 impl Resolver {
     fn set_address(&self, name: &str, address: &str) {
-        self.names.lock().unwrap().insert(name.to_owned(), format!("http://{address}"));
+        self.names.lock().insert(name.to_owned(), format!("http://{address}"));
     }
 }
 
 impl Dialer for Resolver {
     fn dial(&self, name: &str) -> Channel {
-        let uri = self.names.lock().unwrap()[name].clone();
+        let uri = self.names.lock()[name].clone();
         let connect = || Endpoint::from_shared(uri).unwrap().connect_lazy();
-        self.channels.lock().unwrap().entry(name.to_owned()).or_insert_with(connect).clone()
+        self.channels.lock().entry(name.to_owned()).or_insert_with(connect).clone()
     }
 
     fn evict(&self, name: &str) {
-        self.channels.lock().unwrap().remove(name);
+        self.channels.lock().remove(name);
     }
 }
 

@@ -95,7 +95,7 @@ impl LogReader {
     /// Like [`Self::read`], but only from memory. Fails with the end of the entries that must be
     /// read from the disk first.
     fn read_tail(&self, from: u64, to: u64, limit: Limit) -> Result<Entries, u64> {
-        let inner = self.log.lock();
+        let inner = self.log.inner.lock();
         let first = inner.purged.map_or(0, |id| id.index + 1).max(from);
         let older_to = inner.tail.first().min(to);
         let newer = if first >= inner.tail.first() {

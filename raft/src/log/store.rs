@@ -59,7 +59,7 @@ impl LogStore {
     /// Caches new log entries in memory and writes their large payloads to segment files. Returns
     /// the operation that makes them durable.
     fn store(&self, mut entries: Vec<Entry>, last: LogId) -> io::Result<CommitOp> {
-        let _storing = self.0.storing.lock().expect("no code panics while it stores payloads");
+        let _storing = self.0.storing.lock();
         let appended = self.store_payloads(&mut entries)?;
         let mut rows = WriteBatch::new();
         let mut bytes = 0;
@@ -68,7 +68,7 @@ impl LogStore {
             bytes += row.len();
             rows.put(Family::Log, key::raft_entry(self.0.shard, entry.log_id.index), row);
         }
-        let mut inner = self.0.lock();
+        let mut inner = self.0.inner.lock();
         entries.into_iter().for_each(|entry| inner.tail.push(entry));
         inner.last = Some(last);
         Ok(CommitOp { rows, bytes, appended, sync: true, ..CommitOp::default() })
@@ -95,7 +95,7 @@ impl RaftLogStorage<Types> for LogStore {
     type LogReader = LogReader;
 
     async fn get_log_state(&mut self) -> Result<LogState<Types>, io::Error> {
-        let inner = self.0.lock();
+        let inner = self.0.inner.lock();
         Ok(LogState { last_purged_log_id: inner.purged, last_log_id: inner.last })
     }
 
@@ -107,7 +107,7 @@ impl RaftLogStorage<Types> for LogStore {
         let mut rows = WriteBatch::new();
         rows.put(Family::Log, key::raft_vote(self.0.shard), codec::encode_vote(vote));
         self.write(rows, true).await?;
-        self.0.lock().vote = Some(*vote);
+        self.0.inner.lock().vote = Some(*vote);
         Ok(())
     }
 
@@ -118,7 +118,7 @@ impl RaftLogStorage<Types> for LogStore {
     {
         let mut entries: Vec<Entry> = entries.into_iter().collect();
         if mutant::is(Mutant::SkipTruncation) {
-            let present = self.0.lock().last.map(|last| last.index);
+            let present = self.0.inner.lock().last.map(|last| last.index);
             entries.retain(|entry| Some(entry.log_id.index) > present);
         }
         let Some(last) = entries.last().map(|entry| entry.log_id) else {
@@ -140,7 +140,7 @@ impl RaftLogStorage<Types> for LogStore {
         let mut rows = WriteBatch::new();
         rows.delete_range(Family::Log, key::raft_entries(self.0.shard, from, u64::MAX));
         self.write(rows, true).await?;
-        let mut inner = self.0.lock();
+        let mut inner = self.0.inner.lock();
         if inner.last.is_none_or(|last| last.index < from) {
             return Ok(());
         }
@@ -159,7 +159,7 @@ impl RaftLogStorage<Types> for LogStore {
         rows.put(Family::Log, key::raft_purged(shard), codec::encode_log_id(&log_id));
         rows.delete_range(Family::Log, key::raft_entries(shard, first, log_id.index + 1));
         {
-            let mut inner = self.0.lock();
+            let mut inner = self.0.inner.lock();
             inner.tail.purged(log_id.index);
             inner.purged = Some(log_id);
             if inner.last < Some(log_id) {

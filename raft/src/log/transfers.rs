@@ -4,9 +4,10 @@
 //! being purged, so the purge policy consults this module.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
+use kontiki_lock::Mutex;
 use kontiki_storage::id::ReplicaId;
 use tokio::time::Instant;
 
@@ -47,13 +48,9 @@ impl Transfer {
         Self { index, state: Arc::new(Mutex::new(state)) }
     }
 
-    fn state(&self) -> MutexGuard<'_, TransferState> {
-        self.state.lock().expect("nothing panics under this lock")
-    }
-
     /// Records that the transfer is making progress, and has sent further `bytes`.
     pub(crate) fn advance(&self, bytes: u64) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.progress_at = Instant::now();
         let progress = &mut state.progress;
         progress.sent_bytes += bytes;
@@ -61,16 +58,16 @@ impl Transfer {
     }
 
     pub(crate) fn set_remaining(&self, bytes: Option<u64>) {
-        self.state().progress.remaining_bytes = bytes;
+        self.state.lock().progress.remaining_bytes = bytes;
     }
 
     pub(crate) fn progress_at(&self) -> Instant {
-        self.state().progress_at
+        self.state.lock().progress_at
     }
 
     /// Whether the transfer ignores the rate limit, because the log after it is growing too long.
     pub(crate) fn is_urgent(&self) -> bool {
-        self.state().is_urgent
+        self.state.lock().is_urgent
     }
 
     /// Returns once the snapshot transfer has made no progress for `timeout`.
@@ -107,8 +104,8 @@ pub(crate) struct Transfers(Mutex<BTreeMap<ReplicaId, Follower>>);
 impl Transfers {
     /// Starts tracking a snapshot transfer, in place of any earlier one to its follower.
     pub(crate) fn track(&self, transfer: &Transfer) {
-        let follower = transfer.state().progress.to;
-        self.lock().entry(follower).or_default().transfer = Some(transfer.clone());
+        let follower = transfer.state.lock().progress.to;
+        self.0.lock().entry(follower).or_default().transfer = Some(transfer.clone());
     }
 
     #[cfg(test)]
@@ -119,47 +116,45 @@ impl Transfers {
     }
 
     pub(crate) fn get(&self, follower: ReplicaId) -> Option<Transfer> {
-        self.lock().get(&follower)?.transfer.clone()
+        self.0.lock().get(&follower)?.transfer.clone()
     }
 
     /// Returns the lock that allows one transfer to `follower` at a time.
     pub(crate) fn turn(&self, follower: ReplicaId) -> Arc<tokio::sync::Mutex<()>> {
-        Arc::clone(&self.lock().entry(follower).or_default().turn)
+        Arc::clone(&self.0.lock().entry(follower).or_default().turn)
     }
 
     /// Returns the progress of the transfers that are being sent or retried.
     pub(crate) fn progress(&self) -> Vec<CopyProgress> {
-        let followers = self.lock();
+        let followers = self.0.lock();
         let sending = followers.values().filter(|follower| follower.is_sending());
-        sending.filter_map(|follower| Some(follower.transfer.as_ref()?.state().progress)).collect()
+        sending
+            .filter_map(|follower| Some(follower.transfer.as_ref()?.state.lock().progress))
+            .collect()
     }
 
     /// Lifts the rate limit of the transfers for whose index `is_urgent` returns true.
     pub(crate) fn mark_urgent(&self, is_urgent: impl Fn(u64) -> bool) {
-        for transfer in self.lock().values().filter_map(|follower| follower.transfer.as_ref()) {
+        for transfer in self.0.lock().values().filter_map(|follower| follower.transfer.as_ref()) {
             if is_urgent(transfer.index) {
-                transfer.state().is_urgent = true;
+                transfer.state.lock().is_urgent = true;
             }
         }
     }
 
     pub(crate) fn record_full(&self, follower: ReplicaId) {
-        self.lock().entry(follower).or_default().full_at = Some(Instant::now());
+        self.0.lock().entry(follower).or_default().full_at = Some(Instant::now());
     }
 
     /// Whether the follower is rejecting entries for lack of disk space.
     pub(crate) fn is_full(&self, follower: ReplicaId) -> bool {
-        self.lock().get(&follower).is_some_and(Follower::is_full)
+        self.0.lock().get(&follower).is_some_and(Follower::is_full)
     }
 
     pub(crate) fn retain(&self, keep: impl Fn(ReplicaId, &Transfer) -> bool) {
-        self.lock().retain(|id, follower| {
+        self.0.lock().retain(|id, follower| {
             follower.transfer.take_if(|transfer| !keep(*id, transfer));
             follower.transfer.is_some() || follower.is_sending() || follower.is_full()
         });
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<ReplicaId, Follower>> {
-        self.0.lock().expect("nothing panics under this lock")
     }
 }

@@ -1,6 +1,8 @@
 //! Tests that payload segment files are reclaimed even on an idle node, but never while a stored
 //! log entry refers to them.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use kontiki_storage::id::NodeId;
 use kontiki_storage::key::{self, Space};

@@ -3,8 +3,6 @@
 //! Such a replica is "suspended" and counts as failed. The caller either confirms the corruption,
 //! so that the replica is rebuilt, or resumes it, which Raft treats like a node restart.
 
-use std::collections::BTreeMap;
-use std::sync::MutexGuard;
 use std::time::Duration;
 
 use kontiki_storage::id::{LogIndex, ReplicaId, ShardId};
@@ -34,7 +32,7 @@ impl RaftNode {
         let suspension = |(shard, replica): (ShardId, ReplicaId)| {
             let since = match self.shard(shard) {
                 Some(running) => running.0.progress.suspended_since(),
-                None => self.unopened().get(&shard).copied(),
+                None => self.0.unopened.lock().get(&shard).copied(),
             };
             Some(Suspension { shard, replica, since: since? })
         };
@@ -113,8 +111,8 @@ impl RaftNode {
         let bound_until = Instant::now() + Duration::from_millis(self.0.options.promise_ms());
         match self.open(shard, replica, bound_until).await {
             Ok(_) => {
-                self.broken().remove(&shard);
-                self.unopened().remove(&shard);
+                self.0.broken.lock().remove(&shard);
+                self.0.unopened.lock().remove(&shard);
                 Ok(())
             }
             Err(error) => {
@@ -129,22 +127,18 @@ impl RaftNode {
     /// Whether any failed replica's Raft log could not be opened. Such a log may refer to any
     /// segment file, so none may be deleted.
     pub(crate) fn has_unopened_log(&self) -> bool {
-        let shards: Vec<ShardId> = self.unopened().keys().copied().collect();
-        shards.iter().any(|shard| self.broken().contains_key(shard))
+        let shards: Vec<ShardId> = self.0.unopened.lock().keys().copied().collect();
+        shards.iter().any(|shard| self.0.broken.lock().contains_key(shard))
     }
 
     pub(super) fn set_suspended(&self, shard: ShardId, since: Option<Instant>) {
         if let Some(running) = self.shard(shard) {
             running.0.progress.set_suspended(since);
         } else if let Some(since) = since {
-            self.unopened().insert(shard, since);
+            self.0.unopened.lock().insert(shard, since);
         } else {
-            self.unopened().remove(&shard);
+            self.0.unopened.lock().remove(&shard);
         }
-    }
-
-    fn unopened(&self) -> MutexGuard<'_, BTreeMap<ShardId, Instant>> {
-        self.0.unopened.lock().expect("nothing panics under this lock")
     }
 }
 

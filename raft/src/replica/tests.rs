@@ -1,5 +1,6 @@
 //! Tests of a replica whose state machine panics in `apply`.
 
+use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -18,6 +19,10 @@ const SHARD: ShardId = ShardId(1);
 const OTHER: ShardId = ShardId(2);
 /// The command that panics.
 const FAULTY: u8 = 9;
+
+thread_local! {
+    static HAS_PANICKED_UNDER_LOCK: Cell<bool> = const { Cell::new(false) };
+}
 
 /// Stores a row for each command, and replies with the number of commands so far.
 struct CountingMachine {
@@ -99,6 +104,7 @@ async fn settle() {
 
 #[tokio::test(start_paused = true)]
 async fn a_panic_halts_only_its_replica_and_stores_nothing_of_its_entry() {
+    kontiki_lock::on_panic(|| HAS_PANICKED_UNDER_LOCK.set(true));
     let (node, is_fatal) = start(&Disk::new(), true, 2).await;
     let (shard, other) = (tests::lead(&node, SHARD).await, tests::lead(&node, OTHER).await);
     let first = submit(&shard, 1).await.unwrap();
@@ -110,7 +116,7 @@ async fn a_panic_halts_only_its_replica_and_stores_nothing_of_its_entry() {
     assert_eq!(shard.halted_at(), Some(LogIndex(first.index.0 + 1)));
     assert_eq!((rows(&shard), shard.applied()), (vec![1], first.index));
     assert_eq!(submit(&shard, 3).await, Err(ProposeError::Failed { shard: SHARD }));
-    assert!(!shard.role().leads && !shard.apply_lock().is_poisoned());
+    assert!(!shard.role().leads && !HAS_PANICKED_UNDER_LOCK.get());
     assert!(node.failed().is_empty(), "a halted replica must not be rebuilt");
     assert_eq!((node.0.metrics.halted.get(), node.0.metrics.corrupt.get()), (1, 0));
     submit(&other, 1).await.unwrap();

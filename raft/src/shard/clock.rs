@@ -5,9 +5,10 @@
 //! trusted a wrong clock, it runs slower until they meet. While the cluster time is unknown, it
 //! continues from the last command's timestamp.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use kontiki_lock::Mutex;
 use tokio::time::Instant;
 
 use super::Progress;
@@ -56,7 +57,7 @@ impl ShardClock {
         };
         let term = self.progress.role.borrow().term;
         let (applied, now) = (self.progress.applied_ms(), Instant::now());
-        let mut anchor = self.anchor.lock().expect("nothing panics under this lock");
+        let mut anchor = self.anchor.lock();
         let known = anchor.filter(|known| known.term == term);
         let known = known.unwrap_or(Anchor { term, time_ms: last_ms, at: now });
         let elapsed = now.saturating_duration_since(known.at);

@@ -1,9 +1,10 @@
 //! The state of one replica that several tasks share: its Raft role, its applied index, and whether
 //! it has failed.
 
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, OnceLock};
 
+use kontiki_lock::{Mutex, MutexGuard};
 use kontiki_storage::id::{LogIndex, ReplicaId, ShardId};
 use kontiki_storage::key::Space;
 use tokio::sync::{Notify, watch};
@@ -202,7 +203,7 @@ impl Progress {
 
     /// Records the leadership as reported by openraft.
     pub(crate) fn set_leader(&self, leader: Option<ReplicaId>, term: u64, leads: bool) {
-        let mut leadership = self.leadership();
+        let mut leadership = self.leadership.lock();
         if leadership.term != term {
             leadership.term_start = Some(Instant::now());
         }
@@ -211,7 +212,7 @@ impl Progress {
     }
 
     pub(crate) fn voters(&self) -> MutexGuard<'_, Vec<ReplicaId>> {
-        self.voters.lock().expect("nothing panics under this lock")
+        self.voters.lock()
     }
 
     /// Records that a write or a leadership transfer waits for more replicas than a quorum.
@@ -230,11 +231,7 @@ impl Progress {
 
     /// Returns when this replica learned of its current term.
     pub(crate) fn term_start(&self) -> Option<Instant> {
-        self.leadership().term_start
-    }
-
-    fn leadership(&self) -> MutexGuard<'_, Leadership> {
-        self.leadership.lock().expect("nothing panics under this lock")
+        self.leadership.lock().term_start
     }
 
     fn publish(&self, leadership: &Leadership) {
@@ -248,7 +245,7 @@ impl Progress {
     /// true if it was the leader and has now stepped down.
     pub(crate) fn set_withdrawn(&self, withdrawn: bool) -> bool {
         self.withdrawn.store(withdrawn, Ordering::Release);
-        let mut leadership = self.leadership();
+        let mut leadership = self.leadership.lock();
         let term = Some(leadership.term);
         let resigns = withdrawn && leadership.leads && leadership.resigned != term;
         if resigns {
@@ -273,7 +270,7 @@ impl Progress {
     /// Records the sender of a heartbeat that this replica rejected because its disk is stalled.
     /// The node can then still forward requests to that leader.
     pub(crate) fn record_heartbeat(&self, leader: ReplicaId, term: u64) {
-        let mut leadership = self.leadership();
+        let mut leadership = self.leadership.lock();
         if leadership.last_heartbeat.is_none_or(|(_, known, _)| known <= term) {
             leadership.last_heartbeat = Some((leader, term, Instant::now()));
             self.publish(&leadership);
@@ -283,7 +280,7 @@ impl Progress {
     /// Returns when this replica last rejected a leader's heartbeat because its own disk was
     /// stalled.
     pub(crate) fn last_heartbeat_at(&self) -> Option<Instant> {
-        self.leadership().last_heartbeat.map(|(_, _, at)| at)
+        self.leadership.lock().last_heartbeat.map(|(_, _, at)| at)
     }
 
     fn update_ready(&self) {
@@ -350,11 +347,11 @@ impl Progress {
     }
 
     pub(crate) fn set_suspended(&self, since: Option<Instant>) {
-        *self.suspended.lock().expect("nothing panics under this lock") = since;
+        *self.suspended.lock() = since;
     }
 
     pub(crate) fn suspended_since(&self) -> Option<Instant> {
-        *self.suspended.lock().expect("nothing panics under this lock")
+        *self.suspended.lock()
     }
 
     pub(crate) fn mark_corrupt(&self) {

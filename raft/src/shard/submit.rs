@@ -9,12 +9,13 @@ mod window;
 
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Wake};
 use std::time::Duration;
 
 use bytes::Bytes;
+use kontiki_lock::Mutex;
 use kontiki_storage::id::{LogIndex, ShardId};
 use openraft::async_runtime::watch::WatchReceiver as _;
 use prometheus_client::metrics::histogram::Histogram;
@@ -191,10 +192,6 @@ impl Submitter {
         self.0.lease
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, CommandQueue> {
-        self.0.queue.lock().expect("no code panics while it holds the submit queue")
-    }
-
     /// Queues a command. Commands are proposed in call order.
     fn submit(
         &self,
@@ -220,7 +217,7 @@ impl Submitter {
         if has_payloads && nodes > 0 {
             return Err(ProposeError::FollowersFull { nodes });
         }
-        let mut queue = self.lock();
+        let mut queue = self.0.queue.lock();
         if queue.closed {
             return Err(ProposeError::Stopping);
         }
@@ -247,7 +244,7 @@ impl Submitter {
     /// Closes the queue and rejects all queued commands.
     pub(crate) fn close(&self) {
         let pending = {
-            let mut queue = self.lock();
+            let mut queue = self.0.queue.lock();
             queue.closed = true;
             queue.commands.clear();
             std::mem::take(&mut queue.waiters)
@@ -260,7 +257,7 @@ impl Submitter {
     /// stalled disk.
     pub(crate) fn abandon(&self) {
         let (queued, entries) = {
-            let mut queue = self.lock();
+            let mut queue = self.0.queue.lock();
             (queue.refuse_all(), std::mem::take(&mut queue.entries))
         };
         for pending in entries.into_iter().flat_map(|(_, pending)| pending) {
@@ -274,7 +271,7 @@ impl Submitter {
     /// Stops proposing commands, until the time `until` at the latest. Returns an id for this
     /// pause; `None` if one is already in effect.
     pub(crate) fn pause(&self, until: Instant) -> Option<u64> {
-        let mut queue = self.lock();
+        let mut queue = self.0.queue.lock();
         if queue.closed || queue.held.is_some_and(|(_, end)| Instant::now() < end) {
             return None;
         }
@@ -290,7 +287,7 @@ impl Submitter {
         let hold = self.pause(until)?;
         loop {
             let idle = self.0.idle.notified();
-            if self.lock().window.entries() == 0 {
+            if self.0.queue.lock().window.entries() == 0 {
                 return Some(hold);
             }
             if tokio::time::timeout_at(until, idle).await.is_err() {
@@ -303,7 +300,7 @@ impl Submitter {
     /// Resumes proposing commands after the pause with id `hold`. Returns false if that pause had
     /// already ended, in which case commands may have been proposed.
     pub(crate) fn end_hold(&self, hold: u64) -> bool {
-        let mut queue = self.lock();
+        let mut queue = self.0.queue.lock();
         if queue.held.is_none_or(|(number, _)| number != hold) {
             return false;
         }
@@ -315,7 +312,7 @@ impl Submitter {
 
     /// Returns the time until which proposals are paused, if they are. Clears an expired pause.
     fn hold_deadline(&self) -> Option<Instant> {
-        let mut queue = self.lock();
+        let mut queue = self.0.queue.lock();
         queue.held = queue.held.filter(|(_, until)| Instant::now() < *until);
         queue.held.map(|(_, until)| until)
     }
@@ -323,7 +320,7 @@ impl Submitter {
     /// Returns the time from which the next entry may be proposed; `None` if one must complete
     /// first.
     fn entry_due(&self, now: Instant) -> Option<Instant> {
-        let (queue, limits) = (self.lock(), self.0.limits);
+        let (queue, limits) = (self.0.queue.lock(), self.0.limits);
         let is_large =
             queue.bytes >= limits.entry_bytes / 2 || queue.commands.len() >= limits.entry_commands;
         let opens_at = queue.window.opens_at(is_large, now)?;
@@ -333,7 +330,7 @@ impl Submitter {
 
     /// Takes as many queued commands as fit in one log entry, and marks them as in flight.
     fn take(&self) -> Option<(Vec<Command>, InFlightEntry)> {
-        let mut queue = self.lock();
+        let mut queue = self.0.queue.lock();
         if queue.commands.is_empty() || queue.held.is_some() {
             return None;
         }
@@ -405,7 +402,7 @@ impl Submitter {
                 propose(raft, Proposal { time_ms, commands }, entry, &replicated).await;
                 continue;
             }
-            if self.lock().closed {
+            if self.0.queue.lock().closed {
                 return;
             }
             let wake_at = due.into_iter().chain(expires_at).fold(now + self.0.lease, Instant::min);
@@ -431,7 +428,7 @@ impl Submitter {
     /// queue is empty, possibly because no lease could be expected and its commands were refused.
     async fn wait_for_lease(&self, shard: &Shard) -> bool {
         let (mut metrics, started) = (shard.0.raft.metrics(), Instant::now());
-        while !self.lock().commands.is_empty() {
+        while !self.0.queue.lock().commands.is_empty() {
             match shard.quorum_contact() {
                 QuorumContact::Recent => return true,
                 // Responses that are always later than the lease never renew it.
@@ -443,7 +440,7 @@ impl Submitter {
                 }
                 QuorumContact::Late | QuorumContact::Lost => {
                     let leader = shard.role().leader.filter(|it| *it != shard.replica());
-                    let refused = self.lock().refuse_all();
+                    let refused = self.0.queue.lock().refuse_all();
                     for waiter in refused {
                         waiter.finish(Err(ProposeError::NotLeader { leader }));
                     }
@@ -489,7 +486,7 @@ impl Shard {
     /// Returns this leader's commit time. Everything that spaces commands or reads ahead uses this
     /// estimate, on all nodes.
     pub fn commit_time(&self) -> CommitTime {
-        self.0.submitter.lock().window.commit_time(Instant::now())
+        self.0.submitter.0.queue.lock().window.commit_time(Instant::now())
     }
 
     /// Records how many followers are low on disk space; pass 0 if the other replicas form a

@@ -1,7 +1,9 @@
 //! Peer addresses: the address that each node advertises, and the host that it resolves to.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use super::{PEER_PORT, host};
 
@@ -36,42 +38,38 @@ impl AddressTable {
 impl Addresses {
     /// Returns the peer address that a node is configured with if it starts now.
     pub fn advertised(&self, node: u32) -> String {
-        self.lock().advertised(node)
+        self.0.lock().advertised(node)
     }
 
     /// Swaps the addresses of two stopped nodes for the rest of the run.
     pub fn swap(&self, one: u32, other: u32) {
-        self.lock().swapped = Some((one, other));
+        self.0.lock().swapped = Some((one, other));
     }
 
     /// Resolves a node's address to another node, until it is [restored](Self::restore).
     pub fn redirect(&self, node: u32, to: u32) {
-        self.lock().stale.insert(node, to);
+        self.0.lock().stale.insert(node, to);
     }
 
     /// Resolves a node's address to that node again.
     pub fn restore(&self, node: u32) {
-        self.lock().stale.remove(&node);
+        self.0.lock().stale.remove(&node);
     }
 
     /// Returns the number of connection attempts that were led to another node by a stale address.
     pub fn redirected_dials(&self) -> u64 {
-        self.lock().redirected_dials
+        self.0.lock().redirected_dials
     }
 
     /// Returns the listener that a connection to `address` reaches.
     pub(super) fn resolve(&self, address: &str) -> String {
-        let mut table = self.lock();
+        let mut table = self.0.lock();
         let stale = table.stale.iter().map(|(node, to)| (*node, *to));
         let swapped = table.swapped.into_iter().flat_map(|(a, b)| [(a, a), (b, b)]);
         let found = stale.chain(swapped).find(|(node, _)| table.advertised(*node) == address);
         let Some((_, to)) = found else { return address.to_owned() };
         table.redirected_dials += 1;
         listener(to)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, AddressTable> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,13 +1,13 @@
 //! A node's connections to other nodes. It mirrors `node/server/src/net/dial.rs`.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use kontiki_raft::{Dialer, TaskGroup};
+use parking_lot::Mutex;
 use tonic::transport::{Channel, Endpoint};
 
-use super::{Connector, Network, Role, lock};
+use super::{Connector, Network, Role};
 use crate::profile::SeedParams;
 
 /// The keepalive timeout of connections for entries and snapshots.
@@ -67,10 +67,10 @@ impl Dialer for PeerDialer {
 
     fn dial(&self, address: &str) -> Channel {
         let connect = || self.channel(address, Role::Control);
-        lock(&self.channels).entry(address.to_owned()).or_insert_with(connect).clone()
+        self.channels.lock().entry(address.to_owned()).or_insert_with(connect).clone()
     }
 
     fn evict(&self, address: &str) {
-        lock(&self.channels).remove(address);
+        self.channels.lock().remove(address);
     }
 }

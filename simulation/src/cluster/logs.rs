@@ -4,14 +4,13 @@
 //! twentieth of a run on storing them.
 
 use std::fmt::Write as _;
-use std::sync::Mutex;
 
+use parking_lot::Mutex;
 use tracing::field::{Field, Visit};
 use tracing::level_filters::LevelFilter;
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event as LogEvent, Level, Metadata, Subscriber};
 
-use super::lock;
 use crate::trace::{Event, Trace};
 
 /// The name and the ID of the span in which turmoil runs a host.
@@ -49,7 +48,7 @@ impl Subscriber for TraceSubscriber {
             return Id::from_u64(OTHER_SPAN);
         }
         // turmoil enters the span as soon as it is created.
-        attributes.record(&mut HostName(&mut lock(&self.host)));
+        attributes.record(&mut HostName(&mut self.host.lock()));
         Id::from_u64(HOST_SPAN.1)
     }
 
@@ -61,14 +60,14 @@ impl Subscriber for TraceSubscriber {
 
     fn exit(&self, id: &Id) {
         if id.into_u64() == HOST_SPAN.1 {
-            lock(&self.host).clear();
+            self.host.lock().clear();
         }
     }
 
     fn event(&self, event: &LogEvent<'_>) {
         let mut line = LogLine(event.metadata().level().to_string());
         event.record(&mut line);
-        self.trace.add(Event::Log { node: lock(&self.host).clone(), text: line.0 });
+        self.trace.add(Event::Log { node: self.host.lock().clone(), text: line.0 });
     }
 }
 

@@ -5,9 +5,10 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
-use super::lock;
+use parking_lot::Mutex;
+
 use super::socket::{Connection, Pipe, Socket};
 use crate::history::Ms;
 
@@ -91,7 +92,7 @@ impl Network {
     /// Adds a connection that node `to` has accepted, and returns that node's end.
     pub(super) fn accept(&self, origin: SocketAddr, from: u32, to: u32) -> Socket {
         let connection = Arc::new(Mutex::new(Connection::new(origin, from, to)));
-        lock(&self.0).push(Arc::clone(&connection));
+        self.0.lock().push(Arc::clone(&connection));
         Socket::accepted(connection)
     }
 
@@ -101,35 +102,35 @@ impl Network {
     }
 
     fn find(&self, origin: SocketAddr) -> Option<Arc<Mutex<Connection>>> {
-        lock(&self.0).iter().rfind(|it| lock(it).origin == origin).cloned()
+        self.0.lock().iter().rfind(|it| it.lock().origin == origin).cloned()
     }
 
     /// Returns a node's open connections, each with the address from which it was opened.
     pub fn connections(&self, node: u32) -> Vec<(SocketAddr, Role)> {
-        let all = lock(&self.0);
-        let open = all.iter().map(|it| lock(it)).filter(|it| it.is_open());
+        let all = self.0.lock();
+        let open = all.iter().map(|it| it.lock()).filter(|it| it.is_open());
         let own = open.filter(|it| it.pipes.iter().any(|pipe| pipe.from == node));
         own.filter_map(|it| Some((it.origin, it.role?))).collect()
     }
 
     pub(super) fn reset(&self, origin: SocketAddr) {
         if let Some(connection) = self.find(origin) {
-            lock(&connection).reset();
+            connection.lock().reset();
         }
     }
 
     /// Discards the socket buffers of a node that has lost power.
     pub(super) fn power_off(&self, node: u32) {
-        for connection in lock(&self.0).iter() {
-            let pipes = &mut lock(connection).pipes;
+        for connection in self.0.lock().iter() {
+            let pipes = &mut connection.lock().pipes;
             pipes.iter_mut().filter(|pipe| pipe.from == node).for_each(Pipe::power_off);
         }
     }
 
     /// Records that a paused node does not read, so that no bytes count as lost.
     pub(super) fn suspend_reads(&self, node: u32) {
-        for connection in lock(&self.0).iter() {
-            let pipes = &mut lock(connection).pipes;
+        for connection in self.0.lock().iter() {
+            let pipes = &mut connection.lock().pipes;
             pipes.iter_mut().filter(|pipe| pipe.to == node).for_each(Pipe::suspend_read);
         }
     }
@@ -144,8 +145,8 @@ impl Network {
     ) {
         let can_send = |pipe: &Pipe| pipe.has_data() && !is_cut(pipe.from, pipe.to);
         let mut sending = Vec::new();
-        lock(&self.0).retain(|shared| {
-            let mut connection = lock(shared);
+        self.0.lock().retain(|shared| {
+            let mut connection = shared.lock();
             if connection.is_closed() {
                 return false;
             }
@@ -163,7 +164,7 @@ impl Network {
             }
             true
         });
-        let mut connections = Vec::from_iter(sending.iter().map(|it| lock(it)));
+        let mut connections = Vec::from_iter(sending.iter().map(|it| it.lock()));
         let pipes = connections.iter_mut().flat_map(|it| &mut it.pipes);
         let senders = Vec::from_iter(pipes.filter(|pipe| can_send(pipe)));
         share(senders, link_bytes);

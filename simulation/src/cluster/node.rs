@@ -1,8 +1,8 @@
 //! One simulated node: the production code, running on a simulated disk, network and clock.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt as _};
@@ -14,6 +14,7 @@ use kontiki_storage::files::Files;
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 use kontiki_storage::memory::{Device, Disk, MemoryEngine, ReadLatency};
 use kontiki_storage::payload::PayloadLocation;
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tonic::service::Routes;
 use tonic::transport::Server;
@@ -21,7 +22,7 @@ use tonic::transport::Server;
 use super::clock::NodeClock;
 use super::dialer::{DATA_KEEPALIVE_FACTOR, PeerDialer};
 use super::net::{Connector, TracedStream, listen};
-use super::{Addresses, Cluster, Network, Upgrade, lock};
+use super::{Addresses, Cluster, Network, Upgrade};
 use crate::check::{Probe, ReplicaEvent};
 use crate::entropy::derive_seed;
 use crate::profile::SeedParams;
@@ -121,7 +122,7 @@ impl Node {
 
     /// Returns the node's disk.
     pub fn disk(&self) -> Disk {
-        lock(&self.disk).clone()
+        self.disk.lock().clone()
     }
 
     /// Replaces the disk with an empty one. The node must be stopped.
@@ -138,7 +139,7 @@ impl Node {
         });
         let capacity = self.capacity.load(Ordering::Relaxed);
         disk.faults().set_capacity((capacity < u64::MAX).then_some(capacity));
-        *lock(&self.disk) = disk;
+        *self.disk.lock() = disk;
         self.set_sync_ms(self.params.sync_ms);
     }
 
@@ -150,7 +151,7 @@ impl Node {
 
     /// Takes the payloads that a replica referred to at a start, but that were missing or corrupt.
     pub fn take_lost_payloads(&self) -> Vec<PayloadLocation> {
-        std::mem::take(&mut lock(&self.lost_payloads))
+        std::mem::take(&mut self.lost_payloads.lock())
     }
 
     /// Returns the number of payload bytes that compaction has moved.
@@ -161,7 +162,7 @@ impl Node {
 
     /// Returns the payload store if the node is running.
     pub fn payloads(&self) -> Option<Arc<Files>> {
-        lock(&self.payloads).clone()
+        self.payloads.lock().clone()
     }
 
     /// Sets the duration of disk syncs.
@@ -188,36 +189,36 @@ impl Node {
 
     /// Returns the broker if the node is running.
     pub fn broker(&self) -> Option<Broker> {
-        lock(&self.broker).clone()
+        self.broker.lock().clone()
     }
 
     /// Returns the runtime of all of the node's tasks, if the node is running.
     pub(super) fn runtime(&self) -> Option<Handle> {
-        lock(&self.runtime).clone()
+        self.runtime.lock().clone()
     }
 
     /// Takes the fatal error that the node has reported, if any.
     pub fn take_exit_reason(&self) -> Option<String> {
-        lock(&self.exit_reason).take()
+        self.exit_reason.lock().take()
     }
 
     /// Drops the broker and the fatal error of a stopped process.
     pub fn clear_process_state(&self) {
-        lock(&self.runtime).take();
+        self.runtime.lock().take();
         self.compacted_bytes.store(self.compacted_bytes(), Ordering::Relaxed);
-        lock(&self.broker).take();
-        lock(&self.payloads).take();
-        lock(&self.exit_reason).take();
+        self.broker.lock().take();
+        self.payloads.lock().take();
+        self.exit_reason.lock().take();
     }
 
     /// Runs the node's process. After a fatal error, records it and waits for the harness to stop
     /// the process.
     pub async fn run_process(self: Arc<Self>) -> turmoil::Result {
-        *lock(&self.runtime) = Some(Handle::current());
+        *self.runtime.lock() = Some(Handle::current());
         // A pause holds back only spawned tasks.
         tokio::spawn(async move {
             if let Err(reason) = Box::pin(self.run()).await {
-                lock(&self.exit_reason).get_or_insert(reason);
+                self.exit_reason.lock().get_or_insert(reason);
             }
         });
         std::future::pending().await
@@ -264,7 +265,7 @@ impl Node {
         if self.params.has_kafka_clients() {
             tokio::spawn(serve_kafka(name.clone(), broker.clone(), self.trace.clone()));
         }
-        *lock(&self.broker) = Some(broker.clone());
+        *self.broker.lock() = Some(broker.clone());
         let text = |error: tonic::transport::Error| error.to_string();
         let opening_ms = self.opening_ms.swap(0, Ordering::Relaxed);
         let run = async {
@@ -294,8 +295,8 @@ impl Node {
     fn open_files(&self) -> Result<Arc<Files>, kontiki_storage::Error> {
         let disk = self.disk();
         let files = disk.open_files(self.params.segments())?;
-        lock(&self.lost_payloads).extend(super::payloads::lost(&disk.view(), &files));
-        *lock(&self.payloads) = Some(Arc::clone(&files));
+        self.lost_payloads.lock().extend(super::payloads::lost(&disk.view(), &files));
+        *self.payloads.lock() = Some(Arc::clone(&files));
         Ok(files)
     }
 
@@ -321,7 +322,7 @@ impl Node {
             clock: Arc::new(move || clock.now_ms()),
             random: Arc::new(random),
             fatal: Arc::new(move |error| {
-                lock(&this_node.exit_reason).get_or_insert_with(|| error.to_string());
+                this_node.exit_reason.lock().get_or_insert_with(|| error.to_string());
             }),
             probe: Arc::new(NodeProbe(Arc::clone(self))),
             initial_members: bootstrap_nodes.collect(),
@@ -389,7 +390,7 @@ impl NodeProbe {
         let at = self.0.trace.now();
         let probe = Probe { at, node: self.0.id, shard: shard.0, replica: replica.0, deed: event };
         self.0.trace.add(Event::Probe(probe.clone()));
-        lock(&self.0.probes).push(probe);
+        self.0.probes.lock().push(probe);
     }
 }
 

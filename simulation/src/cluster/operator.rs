@@ -2,10 +2,11 @@
 //! any time and are executed sequentially through the admin API, from a separate host.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_client::{Client, v1};
+use parking_lot::Mutex;
 use tonic::transport::Channel;
 use v1::cluster_client::ClusterClient;
 use v1::log_client::LogClient;
@@ -92,35 +93,35 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 impl Operator {
     /// Queues a command.
     pub fn command(&self, command: AdminCommand) {
-        self.lock().commands.push_back(command);
+        self.0.lock().commands.push_back(command);
     }
 
     /// Takes the results of the commands that have completed since the last call.
     pub fn take_results(&self) -> Vec<(AdminCommand, Result<(), String>)> {
-        std::mem::take(&mut self.lock().results)
+        std::mem::take(&mut self.0.lock().results)
     }
 
     /// Whether a command is queued or running.
     pub fn is_busy(&self) -> bool {
-        let inner = self.lock();
+        let inner = self.0.lock();
         inner.busy || !inner.commands.is_empty()
     }
 
     /// Returns the result of the last command; `None` while one is queued or running.
     pub fn last_result(&self) -> Option<Result<(), String>> {
-        (!self.is_busy()).then(|| self.lock().last_error.clone().map_or(Ok(()), Err))
+        (!self.is_busy()).then(|| self.0.lock().last_error.clone().map_or(Ok(()), Err))
     }
 
     /// Stops the operator once all queued commands have completed.
     pub fn stop(&self) {
-        self.lock().stopped = true;
+        self.0.lock().stopped = true;
     }
 
     /// Executes the queued admin commands until this simulated operator is stopped.
     pub async fn run(self, client: Client, direct: DirectClient) {
         loop {
             let command = {
-                let mut inner = self.lock();
+                let mut inner = self.0.lock();
                 let command = inner.commands.pop_front();
                 inner.busy = command.is_some();
                 command
@@ -128,19 +129,15 @@ impl Operator {
             match command {
                 Some(command) => {
                     let done = Box::pin(execute(&client, &direct, &command)).await;
-                    let mut inner = self.lock();
+                    let mut inner = self.0.lock();
                     inner.last_error = done.clone().err();
                     inner.results.push((command, done));
                     inner.busy = false;
                 }
-                None if self.lock().stopped => return,
+                None if self.0.lock().stopped => return,
                 None => tokio::time::sleep(POLL_INTERVAL).await,
             }
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

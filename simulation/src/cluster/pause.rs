@@ -80,8 +80,7 @@ impl Cluster {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Mutex;
-
+    use parking_lot::Mutex;
     use tokio::sync::Notify;
     use tokio::time::{Instant, sleep};
 
@@ -95,10 +94,9 @@ mod tests {
         let shared = (runs.clone(), runtime.clone(), message.clone());
         sim.client("host", async move {
             let (runs, runtime, message) = shared;
-            *runtime.lock().unwrap() = Some(Handle::current());
+            *runtime.lock() = Some(Handle::current());
             let started = Instant::now();
-            let record =
-                move |name| runs.lock().unwrap().push((name, started.elapsed().as_millis()));
+            let record = move |name| runs.lock().push((name, started.elapsed().as_millis()));
             let record_timer = record.clone();
             tokio::spawn(async move {
                 sleep(12 * TICK).await;
@@ -111,15 +109,15 @@ mod tests {
             std::future::pending().await
         });
         (0..10).for_each(|_| drop(sim.step()));
-        let pause = Pause::begin(runtime.lock().unwrap().as_ref().unwrap(), 500);
+        let pause = Pause::begin(runtime.lock().as_ref().unwrap(), 500);
         message.notify_one();
         for _ in 0..500 {
             pause.skip_step();
             sim.step().unwrap();
         }
-        assert_eq!(*runs.lock().unwrap(), []);
+        assert_eq!(*runs.lock(), []);
         sim.step().unwrap();
-        runs.lock().unwrap().sort_unstable();
-        assert_eq!(*runs.lock().unwrap(), [("message", 510), ("timer", 510)]);
+        runs.lock().sort_unstable();
+        assert_eq!(*runs.lock(), [("message", 510), ("timer", 510)]);
     }
 }

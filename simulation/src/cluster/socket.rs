@@ -2,10 +2,11 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 
-use super::lock;
+use parking_lot::Mutex;
+
 use super::network::Role;
 use crate::history::Ms;
 
@@ -169,7 +170,7 @@ impl Socket {
     }
 
     pub(super) fn dialed(connection: Arc<Mutex<Connection>>, role: Role) -> Self {
-        lock(&connection).role = Some(role);
+        connection.lock().role = Some(role);
         Self { connection, outbound: 0, inbound: 1 }
     }
 
@@ -180,7 +181,7 @@ impl Socket {
         cx: &Context<'_>,
         peeked: Poll<io::Result<usize>>,
     ) -> Poll<io::Result<usize>> {
-        let mut connection = lock(&self.connection);
+        let mut connection = self.connection.lock();
         connection.require_intact(self)?;
         let pipe = &mut connection.pipes[self.inbound];
         pipe.reader = Some(cx.waker().clone());
@@ -197,7 +198,7 @@ impl Socket {
 
     /// Records a read.
     pub(super) fn consume(&self, bytes: usize) {
-        lock(&self.connection).pipes[self.inbound].readable -= bytes;
+        self.connection.lock().pipes[self.inbound].readable -= bytes;
     }
 
     /// Passes the bytes that fit into the send buffer to `write`.
@@ -207,7 +208,7 @@ impl Socket {
         bytes: &[u8],
         write: impl FnOnce(&mut Context<'_>, &[u8]) -> Poll<io::Result<usize>>,
     ) -> Poll<io::Result<usize>> {
-        let mut connection = lock(&self.connection);
+        let mut connection = self.connection.lock();
         connection.require_intact(self)?;
         let hides_reset = connection.pipes[self.inbound].is_blocked;
         let pipe = &mut connection.pipes[self.outbound];
@@ -227,7 +228,7 @@ impl Socket {
 
 impl Drop for Socket {
     fn drop(&mut self) {
-        let pipes = &mut lock(&self.connection).pipes;
+        let pipes = &mut self.connection.lock().pipes;
         pipes[self.inbound].is_reader_closed = true;
         (pipes[self.inbound].reader, pipes[self.outbound].writer) = (None, None);
     }

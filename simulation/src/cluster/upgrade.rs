@@ -3,16 +3,17 @@
 //! All nodes run this code. A node of an earlier release only advertises that release's levels.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_client::{Client, v1};
 use kontiki_state::catalog::{Catalog, FeatureLevel, FeatureRange};
 use kontiki_state::partition::read;
 use kontiki_storage::id::ShardId;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::{Cluster, StopMode, host, lock};
+use super::{Cluster, StopMode, host};
 use crate::history::Ms;
 
 /// The time between a node's stop and its start with the new release.
@@ -53,7 +54,7 @@ impl Upgrade {
 
     /// Returns the levels that a starting node advertises.
     pub(super) fn start(&self, node: u32) -> FeatureRange {
-        let mut releases = lock(&self.releases);
+        let mut releases = self.releases.lock();
         let newest = releases.installed;
         releases.started.insert(node, newest);
         FeatureRange { newest, ..FeatureRange::THIS_RELEASE }
@@ -61,7 +62,7 @@ impl Upgrade {
 
     /// Gives each node the new release from its next start, whatever causes that.
     pub fn install(&self) {
-        lock(&self.releases).installed = FeatureLevel::NEWEST;
+        self.releases.lock().installed = FeatureLevel::NEWEST;
     }
 
     /// Makes the operator ask for the newest level until the cluster has it.
@@ -71,11 +72,11 @@ impl Upgrade {
 
     /// Returns the level that all nodes and data shards have reached.
     pub fn level(&self) -> FeatureLevel {
-        lock(&self.releases).reached
+        self.releases.lock().reached
     }
 
     fn newest_of(&self, node: u32) -> FeatureLevel {
-        let releases = lock(&self.releases);
+        let releases = self.releases.lock();
         releases.started.get(&node).copied().unwrap_or(releases.installed)
     }
 
@@ -107,7 +108,7 @@ impl Cluster {
     /// Restarts the next outdated node, if the previous one is ready and the fault budget allows
     /// it. Returns whether all are upgraded and the last one is ready.
     pub fn continue_rolling_upgrade(&mut self, number: usize) -> bool {
-        let restarted = lock(&self.upgrade.releases).restarted;
+        let restarted = self.upgrade.releases.lock().restarted;
         let is_ready = |node| self.nodes[&node].broker().is_some_and(|it| it.is_ready().is_ok());
         if restarted.is_some_and(|node| !self.removed.contains(&node) && !is_ready(node)) {
             return false;
@@ -115,7 +116,7 @@ impl Cluster {
         self.recover(number);
         let outdated = self.outdated_nodes();
         let next = outdated.iter().copied().find(|it| self.is_up(*it) && self.may_impair(*it));
-        lock(&self.upgrade.releases).restarted = next;
+        self.upgrade.releases.lock().restarted = next;
         // Share the budget of an active fault, or a waiting one would take it when that one ends.
         let held = next.or_else(|| self.members().find(|it| self.may_impair(*it)));
         if let Some(node) = held.filter(|_| !outdated.is_empty()) {
@@ -147,7 +148,7 @@ impl Cluster {
             reached = shards.fold(reached, FeatureLevel::min);
         }
         if reached > self.upgrade.level() {
-            lock(&self.upgrade.releases).reached = reached;
+            self.upgrade.releases.lock().reached = reached;
             self.record_event(None, "level-reached", &format!("feature level {reached}"));
         }
         Ok(())

@@ -77,7 +77,7 @@ impl Crash {
                 unsynced.writes + unsynced.appends > 0
             }
             CrashTrigger::InSnapshot => {
-                let probes = cluster.probes.lock().expect("no code panics while holding this lock");
+                let probes = cluster.probes.lock();
                 let new = &probes[self.probes_seen.min(probes.len())..];
                 let installed = new.iter().rev().find_map(|probe| match probe.deed {
                     ReplicaEvent::Installed { .. } => Some(probe.node),
@@ -101,8 +101,7 @@ impl Fault for Crash {
             self.node = pick_victim(cluster, &mut self.rng)?;
         }
         if self.trigger == CrashTrigger::InSnapshot && self.probes_seen == 0 {
-            self.probes_seen =
-                cluster.probes.lock().expect("no code panics while holding this lock").len();
+            self.probes_seen = cluster.probes.lock().len();
         }
         if !self.is_triggered(cluster) {
             return Err("no unsynced write or snapshot installation to interrupt".to_owned());

@@ -314,7 +314,7 @@ impl ActiveScenario {
         let (victim, from, raft) = (self.victims[0], self.record.from, &cluster.params.raft);
         // Allow for the lease, an election timeout, and one split vote.
         let bound_ms = 2 * raft.append_timeout_ms + 3 * raft.election_timeout_ms_max;
-        let probes = cluster.probes.lock().expect("no code panics while holding this lock");
+        let probes = cluster.probes.lock();
         let is_replaced = probes.iter().any(|probe| {
             probe.shard == SHARD
                 && probe.node != victim
@@ -341,7 +341,7 @@ impl ActiveScenario {
 
     /// Returns the number of snapshots that the main victim has installed since the fault began.
     fn installed_snapshots(&self, cluster: &Cluster) -> usize {
-        let probes = cluster.probes.lock().expect("no code panics while holding this lock");
+        let probes = cluster.probes.lock();
         let installed = probes.iter().filter(|probe| {
             (probe.node, probe.shard) == (self.victims[0], SHARD)
                 && probe.at > self.record.from

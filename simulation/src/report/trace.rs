@@ -6,11 +6,12 @@
 
 use std::collections::VecDeque;
 use std::io::Write;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use kontiki_checks::check::{Probe, ReplicaEvent};
 use kontiki_checks::history::{Call, ClientId, Ms, OpId, Outcome};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 /// An event in the trace.
@@ -124,7 +125,7 @@ impl Trace {
 
     /// Records an event at the current time.
     pub fn add(&self, event: Event) {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         let timed = TimedEvent { at: self.now(), event };
         inner.hash.add_event(&timed);
         inner.count += 1;
@@ -145,19 +146,19 @@ impl Trace {
 
     /// Returns the hash and the number of the events so far.
     pub fn hash(&self) -> (u64, u64) {
-        let inner = self.lock();
+        let inner = self.inner.lock();
         (inner.hash.0, inner.count)
     }
 
     /// Returns the most recent events.
     pub fn last(&self) -> Vec<TimedEvent> {
-        self.lock().last.iter().cloned().collect()
+        self.inner.lock().last.iter().cloned().collect()
     }
 
     /// Returns the events for the run's timeline, which omits network messages, applied entries and
     /// log lines.
     pub fn shown(&self) -> Vec<TimedEvent> {
-        self.lock().shown.clone()
+        self.inner.lock().shown.clone()
     }
 
     /// Flushes the trace file.
@@ -165,15 +166,11 @@ impl Trace {
     /// # Errors
     /// If the flush or any earlier write failed.
     pub fn finish(&self) -> std::io::Result<()> {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         if let Some(error) = inner.write_error.take() {
             return Err(error);
         }
         inner.file.as_mut().map_or(Ok(()), |file| file.flush())
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -48,7 +48,8 @@ impl Run {
     /// Reads the entries that were applied in the last step, before the nodes purge them.
     pub(super) fn collect_logs(&mut self) {
         let Some(mut logs) = self.logs.take() else { return };
-        for &Probe { node, shard, ref deed, .. } in &self.probes()[logs.probes_seen..] {
+        for &Probe { node, shard, ref deed, .. } in &self.cluster.probes.lock()[logs.probes_seen..]
+        {
             if let ReplicaEvent::Applied { index, .. } = *deed {
                 logs.extend(&self.cluster.nodes[&node].disk().view(), shard, index);
             }

@@ -73,7 +73,7 @@ impl Run {
     fn replace_cluster(&mut self) {
         self.cluster.wipe_all_disks();
         // Forget what was observed so far: the new cluster reuses terms, indexes and replica IDs.
-        self.probes().clear();
+        self.cluster.probes.lock().clear();
         self.samples.clear();
         if let Some(logs) = &mut self.logs {
             logs.end_cluster();

@@ -7,10 +7,11 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::ops::ControlFlow;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use anyhow::{Context as _, bail};
 use clap::Args;
+use parking_lot::Mutex;
 
 use super::child::{ChildArgs, ChildOutcome, Spawner};
 use super::names::{self, mutant_parser, profile_parser};
@@ -127,7 +128,7 @@ impl<'a> Search<'a> {
     }
 
     fn control(&self, config: &RunConfig) -> Control {
-        let mut controls = self.controls.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut controls = self.controls.lock();
         Arc::clone(controls.entry((config.profile.clone(), config.seed)).or_default())
     }
 }

@@ -3,9 +3,10 @@
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};
-use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 /// A cancellation flag for running jobs.
 #[derive(Debug, Default)]
@@ -51,7 +52,7 @@ pub fn in_parallel<J: Send, T: Send>(
             let (done, stop, jobs, work) = (done.clone(), &stop, &jobs, &work);
             scope.spawn(move || {
                 while !stop.is_set() {
-                    let job = jobs.lock().unwrap_or_else(PoisonError::into_inner).next();
+                    let job = jobs.lock().next();
                     let Some(job) = job else { break };
                     if done.send(work(job, stop)).is_err() {
                         break;

@@ -2,11 +2,11 @@
 //! request and how the attempt ended. The production client retries on other nodes instead.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use kontiki_client::{Error, v1};
 use kontiki_proto::details;
+use parking_lot::Mutex;
 use rand::Rng as _;
 use rand::rngs::SmallRng;
 use tokio::time::timeout;
@@ -43,13 +43,9 @@ impl DirectClient {
         1..=self.nodes
     }
 
-    fn channels(&self) -> std::sync::MutexGuard<'_, BTreeMap<u32, Channel>> {
-        self.channels.lock().expect("no code panics while holding this lock")
-    }
-
     /// Returns the cached channel to a node, connecting if there is none.
     pub(super) async fn channel(&self, node: u32) -> Result<Channel, Error> {
-        if let Some(channel) = self.channels().get(&node) {
+        if let Some(channel) = self.channels.lock().get(&node) {
             return Ok(channel.clone());
         }
         let address = format!("http://{}:{CLIENT_PORT}", host(node));
@@ -63,7 +59,7 @@ impl DirectClient {
         let Ok(Ok(channel)) = connected else {
             return Err(failure(v1::ErrorKind::Unavailable, "node is unreachable"));
         };
-        self.channels().insert(node, channel.clone());
+        self.channels.lock().insert(node, channel.clone());
         Ok(channel)
     }
 
@@ -100,7 +96,7 @@ impl DirectClient {
     /// Drops the cached channel to a node if the error suggests that its connection is dead.
     pub(super) fn evict_if_broken(&self, node: u32, error: &Error) {
         if error.kind == v1::ErrorKind::Unknown && error.code == 0 {
-            self.channels().remove(&node);
+            self.channels.lock().remove(&node);
         }
     }
 }

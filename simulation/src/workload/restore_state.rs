@@ -1,7 +1,9 @@
 //! The progress of a backup and its restore, which the clients and the harness share.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use crate::check::RestoreRecord;
 
@@ -28,17 +30,17 @@ pub struct RestoreState(Arc<Mutex<(RestorePhase, RestoreRecord)>>);
 impl RestoreState {
     /// Returns the current phase.
     pub fn phase(&self) -> RestorePhase {
-        self.lock().0
+        self.0.lock().0
     }
 
     /// Enters a phase.
     pub fn enter(&self, phase: RestorePhase) {
-        self.lock().0 = phase;
+        self.0.lock().0 = phase;
     }
 
     /// Changes the recorded times, and returns them.
     pub fn record(&self, change: impl FnOnce(&mut RestoreRecord)) -> RestoreRecord {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         change(&mut state.1);
         state.1
     }
@@ -48,9 +50,5 @@ impl RestoreState {
         while self.phase() < phase {
             tokio::time::sleep(poll_interval).await;
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, (RestorePhase, RestoreRecord)> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 use std::ops::RangeInclusive;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
@@ -14,6 +14,7 @@ use kontiki_simulation::cluster::{
 use kontiki_simulation::profile::{Profile, SeedParams};
 use kontiki_simulation::trace::Trace;
 use kontiki_simulation::{entropy, workload};
+use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{RngCore as _, SeedableRng as _};
 use tokio::sync::oneshot;
@@ -166,7 +167,7 @@ pub fn entries() -> usize {
             && probe.shard > 0
             && matches!(probe.deed, ReplicaEvent::Applied { .. })
     };
-    PROBES.with_borrow(|probes| probes.lock().unwrap().iter().filter(is_entry).count())
+    PROBES.with_borrow(|probes| probes.lock().iter().filter(is_entry).count())
 }
 
 /// Returns a percentile of the durations, as a multiple of `unit`.

@@ -219,7 +219,7 @@ fn catalog_level(it: &Situation, node: u32) -> Option<FeatureLevel> {
 /// Returns the sum of the shards' highest applied indexes, and the node that has last increased it.
 fn applied_entries(it: &Situation) -> (u64, u32) {
     let (mut highest, mut node) = ([0; 1 + DATA_SHARDS.len()], 0);
-    for probe in it.cluster.probes.lock().unwrap().iter() {
+    for probe in it.cluster.probes.lock().iter() {
         if let ReplicaEvent::Applied { index, .. } = probe.deed
             && index > highest[probe.shard as usize]
         {

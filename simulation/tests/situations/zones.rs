@@ -76,7 +76,7 @@ fn the_third_zone_relays_a_failed_link_between_two_zones() {
         assert!(is_right, "the health of node {node}: {:?}", overview.problems);
     }
     for shard in [CATALOG, DATA, SECOND] {
-        let probes = it.cluster.probes.lock().unwrap();
+        let probes = it.cluster.probes.lock();
         let since = probes.iter().filter(|probe| probe.shard == shard.0 && probe.at > from);
         let changes = since.filter(|it| matches!(it.deed, ReplicaEvent::Leads { .. })).count();
         // An election before the relay works, and a handover after it.

@@ -2,12 +2,13 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use kontiki_encryption::Key;
+use kontiki_lock::Mutex;
 use kontiki_storage::batch::{Op, WriteBatch};
 use kontiki_storage::cold::ColdReads;
 use kontiki_storage::engine::{
@@ -80,7 +81,7 @@ pub struct Store {
     /// Dropped before `mark`, so that the background sync thread stops before the directory lock is
     /// released.
     _background: BackgroundSync,
-    pub mark: Arc<Mutex<DurabilityMark>>,
+    pub mark: Arc<parking_lot::Mutex<DurabilityMark>>,
     wal_bytes: AtomicU64,
     syncs: AtomicU64,
     pub deleted: DeletedBytes,
@@ -138,10 +139,10 @@ impl Store {
         })?;
         wal_links::unlink(dir);
         inventory.refresh().map_err(|e| Error::io(op.clone(), e))?;
-        let inventory = Arc::new(Mutex::new(inventory));
+        let inventory = Arc::new(parking_lot::Mutex::new(inventory));
         let period = Duration::from_millis(options.mark_interval_ms);
         let synced = AtomicU64::new(mark.sequence());
-        let (mark, poison) = (Arc::new(Mutex::new(mark)), Arc::new(OnceLock::new()));
+        let (mark, poison) = (Arc::new(parking_lot::Mutex::new(mark)), Arc::new(OnceLock::new()));
         let background = BackgroundSync::start(
             Arc::clone(&mark),
             Arc::clone(&inventory),
@@ -387,7 +388,7 @@ impl Store {
         let sequence = self.db.latest_sequence_number();
         // Syncing writes buffered data to the disk, so wait until there is space for it.
         self.wait_for_space(0)?;
-        let mut wal = self.wal.lock().expect("lock is not poisoned");
+        let mut wal = self.wal.lock();
         // Check again under the lock: a sync that failed in the meantime must not be retried.
         self.check_not_poisoned()?;
         let journal_allowed = self.journal_allowed.load(Ordering::Relaxed);
@@ -399,14 +400,14 @@ impl Store {
 
     /// Overwrites the journal's copies of earlier writes. Returns the bytes written.
     pub fn erase_journal(&self) -> Result<u64, Error> {
-        let mut wal = self.wal.lock().expect("lock is not poisoned");
+        let mut wal = self.wal.lock();
         self.check_not_poisoned()?;
         wal.erase_journal(&self.db).map_err(|error| self.poison_with(error))
     }
 
     fn record_synced(&self, sequence: u64) {
         self.synced.fetch_max(sequence, Ordering::Relaxed);
-        let raised = self.mark.lock().unwrap_or_else(PoisonError::into_inner).advance(sequence);
+        let raised = self.mark.lock().advance(sequence);
         if let Err(error) = raised {
             tracing::warn!(dir = %self.dir.display(), %error, "failed to write durable.mark");
         }
@@ -442,12 +443,12 @@ impl Drop for Store {
             return;
         }
         let sequence = self.db.latest_sequence_number();
-        match self.wal.get_mut().unwrap_or_else(PoisonError::into_inner).close(&self.db) {
+        match self.wal.get_mut().close(&self.db) {
             Ok(()) => {
                 self.record_synced(sequence);
                 // Ignore errors: the file then keeps an older synced sequence number, which is
                 // safe.
-                let _ = self.mark.lock().unwrap_or_else(PoisonError::into_inner).sync();
+                let _ = self.mark.lock().sync();
             }
             Err(error) => {
                 tracing::warn!(dir = %self.dir.display(), %error, "final sync on close failed");
@@ -515,7 +516,7 @@ impl Engine for RocksEngine {
 
     fn maintain_reserve(&self) -> u64 {
         // A sync in progress closes the file itself if it is obsolete.
-        if let Ok(mut wal) = self.store.wal.try_lock() {
+        if let Some(mut wal) = self.store.wal.try_lock() {
             wal.release_file();
         }
         let Ok(free) = self.store.reserve.maintain() else { return u64::MAX };

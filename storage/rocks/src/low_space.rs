@@ -32,7 +32,7 @@ impl Store {
 
     /// Reconfigures RocksDB if the disk has become nearly full, or has space again.
     pub fn adapt_to_free_space(&self, free: u64) {
-        let mut applied = self.is_low.lock().expect("nothing panics under this lock");
+        let mut applied = self.is_low.lock();
         let is_low = is_low(&self.options, free, *applied != Some(false));
         // Smaller write buffers are flushed at once, so wait until the reserve has made room.
         if *applied == Some(is_low) || (is_low && free < self.flush_bytes()) {

@@ -12,9 +12,10 @@ use std::fs::{File, OpenOptions, TryLockError};
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use kontiki_storage::Error;
+use parking_lot::Mutex;
 
 /// Name of the file, in the engine's directory, that records up to which sequence number writes are
 /// synced.
@@ -104,8 +105,7 @@ impl DurabilityMark {
 
     /// Syncs the file without holding the mutex, so that other threads can update it meanwhile.
     pub(crate) fn sync_shared(shared: &Mutex<Self>) -> io::Result<()> {
-        let lock = || shared.lock().unwrap_or_else(PoisonError::into_inner);
-        let mark = lock();
+        let mark = shared.lock();
         if !mark.is_dirty {
             return Ok(());
         }
@@ -115,7 +115,7 @@ impl DurabilityMark {
         let (file, sequence) = (Arc::clone(&mark.file), mark.sequence);
         drop(mark);
         file.sync_data()?;
-        lock().finish_sync(sequence);
+        shared.lock().finish_sync(sequence);
         Ok(())
     }
 

@@ -9,7 +9,7 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use kontiki_encryption::Key;
 use kontiki_storage::Error;
@@ -53,7 +53,7 @@ impl Overlay {
             ..Options::default()
         };
         let store = Store::open(dir, options, key, Purpose::Overlay)?;
-        let synced = store.mark.lock().unwrap_or_else(PoisonError::into_inner).sequence();
+        let synced = store.mark.lock().sequence();
         let lost = crate::engine::lost_writes(source, store.db.latest_sequence_number(), synced);
         // No reclaimer: it would rewrite the source's SST files into the overlay.
         let engine = Arc::new(RocksEngine { reclaimer: None, store: Arc::new(store) });

@@ -21,8 +21,9 @@ use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
+
+use kontiki_lock::Mutex;
 
 pub use self::code::Parity;
 
@@ -95,7 +96,7 @@ impl ParityFiles {
     fn repair_table(&self, number: u64) -> bool {
         let path = table_path(&self.dir, number);
         kontiki_storage::blocking::run(|| {
-            let mut repaired = self.repaired.lock().expect("nothing panics under this lock");
+            let mut repaired = self.repaired.lock();
             match repair_in_place(&path) {
                 // Another reader may have repaired the file meanwhile.
                 Ok(0) => repaired.contains(&number),

@@ -4,12 +4,13 @@
 use std::io;
 use std::path::Path;
 use std::sync::mpsc::{self, RecvTimeoutError, SyncSender};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use kontiki_encryption::Key;
 use kontiki_storage::Error;
+use parking_lot::Mutex;
 
 use crate::inventory::Inventory;
 use crate::mark::DurabilityMark;
@@ -65,7 +66,7 @@ impl BackgroundSync {
         let run = move || {
             let mut failures = 0;
             while stopped.recv_timeout(period.max(INTERVAL_MIN)) == Err(RecvTimeoutError::Timeout) {
-                let refreshed = inventory.lock().unwrap_or_else(PoisonError::into_inner).refresh();
+                let refreshed = inventory.lock().refresh();
                 let synced = DurabilityMark::sync_shared(&mark);
                 failures = if synced.is_ok() { 0 } else { failures + 1 };
                 if let Err(error) = &synced

@@ -61,7 +61,7 @@ impl RocksEngine {
 
 impl Store {
     pub fn allow_salvage(&self, condition: SalvageCondition) {
-        let mut current = self.salvage.condition.lock().expect("nothing panics under this lock");
+        let mut current = self.salvage.condition.lock();
         if current.replace(condition).is_none() {
             // Without the file, only damage that the next start finds at once is not salvaged.
             let _ = File::create(self.db.path().join(ALLOWED_FILE));
@@ -78,7 +78,7 @@ impl Store {
             return error;
         }
         // Other threads wait for the decision, because they would otherwise report corruption.
-        let condition = self.salvage.condition.lock().expect("nothing panics under this lock");
+        let condition = self.salvage.condition.lock();
         // A flag that exists already means that the salvage has failed.
         let flag = self.db.path().join(FLAG_FILE);
         if condition.is_some_and(|holds| !flag.exists() && holds(self))

@@ -4,9 +4,10 @@
 use std::fs::{self, File};
 use std::io::{Seek, SeekFrom};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use kontiki_storage::{Error, Family};
+use parking_lot::Mutex;
 use rocksdb::properties::CURRENT_SUPER_VERSION_NUMBER;
 use rocksdb::{DB, DEFAULT_COLUMN_FAMILY_NAME};
 
@@ -71,7 +72,7 @@ impl Wal {
             return flush(true);
         };
         if !self.journal_is_listed {
-            let listed = journal.activate().and_then(|()| lock(&self.inventory).set_journal(true));
+            let listed = journal.activate().and_then(|()| self.inventory.lock().set_journal(true));
             listed.map_err(|e| Error::io(format!("sync of {}", self.dir.display()), e))?;
             self.journal_is_listed = true;
         }
@@ -116,15 +117,11 @@ impl Wal {
     pub fn close(&mut self, db: &DB) -> Result<(), Error> {
         self.journal = None;
         self.sync(db, false)?;
-        let mut inventory = lock(&self.inventory);
+        let mut inventory = self.inventory.lock();
         // Ignore errors: a journal file that is left behind is harmless.
         let _ = inventory.set_journal(false).and_then(|()| journal::remove(&self.dir));
         inventory.refresh().map_err(|e| Error::io(format!("closing {}", self.dir.display()), e))
     }
-}
-
-fn lock(inventory: &Mutex<Inventory>) -> MutexGuard<'_, Inventory> {
-    inventory.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl WalEnd {

@@ -118,7 +118,7 @@ impl Compactor {
                 }
                 Err(error) => {
                     if error.is_unreadable() {
-                        self.lock_unreadable().insert(segment);
+                        self.unreadable.lock().insert(segment);
                     }
                     pass.outcome.failure = Some(error.to_string());
                 }

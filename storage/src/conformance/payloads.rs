@@ -1,11 +1,11 @@
 //! Conformance suite for payload stores.
 
 use std::collections::BTreeSet;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use futures_util::FutureExt;
+use kontiki_lock::Mutex;
 
 use super::{OpenPayloads, SeededRng};
 use crate::Error;
@@ -154,7 +154,7 @@ fn stats_count_appends_and_syncs(payloads: &dyn Payloads) {
 fn threads_append_and_read(payloads: &dyn Payloads) {
     let written = Mutex::new(Vec::new());
     let done = AtomicBool::new(false);
-    let lock = || written.lock().expect("lock is not poisoned");
+    let lock = || written.lock();
     std::thread::scope(|scope| {
         let appender = |shard: u64| {
             move || {

@@ -4,7 +4,8 @@
 //! need. Writing is also cheaper if the kernel can reuse the pages that it has just freed.
 
 use std::ops::Range;
-use std::sync::Mutex;
+
+use kontiki_lock::Mutex;
 
 use super::directory::Directory;
 use super::format;
@@ -29,7 +30,7 @@ pub struct Evictions(Mutex<(Vec<PayloadLocation>, u64)>);
 impl Evictions {
     /// Adds payloads. Returns the sorted ranges to drop, once enough have been collected.
     pub fn add(&self, locations: &[PayloadLocation], is_encrypted: bool) -> Vec<FileRange> {
-        let mut guard = self.0.lock().expect("lock is not poisoned");
+        let mut guard = self.0.lock();
         let (pending, bytes) = &mut *guard;
         pending.extend_from_slice(locations);
         *bytes += locations.iter().map(|at| u64::from(at.length)).sum::<u64>();

@@ -76,7 +76,7 @@ impl<'a> Target<'a> {
         }
         // After a failed sync in an earlier process, the kernel may keep zeros cached without ever
         // writing them. The payloads would look erased.
-        if files.inherited.lock().expect("lock is not poisoned").remove(&segment) {
+        if files.inherited.lock().remove(&segment) {
             file.evict(&(0..u32::MAX.into()));
         }
         let target = Self { files, segment, file, written: 0, unsynced: 0 };

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
+
+use kontiki_lock::Mutex;
 
 use super::recovery::RecoveredSegment;
 use super::system::File;
@@ -82,10 +84,6 @@ impl SegmentTable {
         Self { inner, open_files_max }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().expect("lock is not poisoned")
-    }
-
     /// Adds a new active segment.
     pub fn insert(&self, id: SegmentId, file: Arc<dyn File>, bytes: u64, file_bytes: u64) {
         let segment = Segment {
@@ -97,7 +95,7 @@ impl SegmentTable {
             file: None,
             last_used: 0,
         };
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         inner.segments.insert(id, segment);
         inner.reads += 1;
         inner.keep_open(id, file, self.open_files_max);
@@ -105,7 +103,7 @@ impl SegmentTable {
 
     /// Records a segment's new size after an append.
     pub fn record_append(&self, id: SegmentId, bytes: u64) {
-        if let Some(segment) = self.lock().segments.get_mut(&id) {
+        if let Some(segment) = self.inner.lock().segments.get_mut(&id) {
             segment.bytes = bytes;
             segment.file_bytes = segment.file_bytes.max(bytes);
         }
@@ -113,7 +111,7 @@ impl SegmentTable {
 
     /// Marks a segment as sealed and its preallocated space as released.
     pub fn mark_sealed(&self, id: SegmentId) {
-        if let Some(segment) = self.lock().segments.get_mut(&id) {
+        if let Some(segment) = self.inner.lock().segments.get_mut(&id) {
             segment.sealed = true;
             segment.file_bytes = segment.bytes;
         }
@@ -122,7 +120,7 @@ impl SegmentTable {
     /// Closes a segment's file after a failed read, so that the next read reopens it. Returns
     /// whether this is the segment's first failure.
     pub fn mark_unreadable(&self, id: SegmentId) -> bool {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         let Some(segment) = inner.segments.get_mut(&id) else { return false };
         let is_first = !std::mem::replace(&mut segment.unreadable, true);
         if segment.file.take().is_some() {
@@ -134,7 +132,7 @@ impl SegmentTable {
     /// Removes a sealed segment from the table and closes its file. Returns `None` if the segment
     /// is active or does not exist.
     pub fn take(&self, id: SegmentId) -> Option<Segment> {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         if !inner.segments.get(&id)?.sealed {
             return None;
         }
@@ -147,12 +145,12 @@ impl SegmentTable {
 
     /// Reinserts a segment whose file could not be removed.
     pub fn reinsert(&self, id: SegmentId, segment: Segment) {
-        self.lock().segments.insert(id, segment);
+        self.inner.lock().segments.insert(id, segment);
     }
 
     /// Returns the id of the newest segment, or 0 if there is none.
     pub fn newest(&self) -> SegmentId {
-        self.lock().segments.last_key_value().map_or(SegmentId(0), |(id, _)| *id)
+        self.inner.lock().segments.last_key_value().map_or(SegmentId(0), |(id, _)| *id)
     }
 
     /// Lists all segments, oldest first.
@@ -162,19 +160,19 @@ impl SegmentTable {
             sealed: segment.sealed,
             bytes: segment.bytes,
         };
-        self.lock().segments.iter().map(info).collect()
+        self.inner.lock().segments.iter().map(info).collect()
     }
 
     /// Returns the number of segments and the total size of their files.
     pub fn size(&self) -> (u64, u64) {
-        let inner = self.lock();
+        let inner = self.inner.lock();
         let bytes = inner.segments.values().map(|segment| segment.file_bytes).sum();
         (inner.segments.len() as u64, bytes)
     }
 
     /// Returns the file of a segment with at least `end` bytes, if it is already open.
     pub fn open_file(&self, id: SegmentId, end: u64) -> Option<Arc<dyn File>> {
-        let inner = &mut *self.lock();
+        let inner = &mut *self.inner.lock();
         let segment = inner.segments.get_mut(&id).filter(|segment| end <= segment.bytes)?;
         inner.reads += 1;
         segment.last_used = inner.reads;
@@ -191,7 +189,7 @@ impl SegmentTable {
     ) -> Result<Arc<dyn File>, Error> {
         let missing = Error::NoPayload { segment: at.segment, offset: at.offset };
         {
-            let mut inner = self.lock();
+            let mut inner = self.inner.lock();
             inner.reads += 1;
             let reads = inner.reads;
             let Some(segment) = inner.segments.get_mut(&at.segment) else { return Err(missing) };
@@ -210,10 +208,10 @@ impl SegmentTable {
             Ok(file) => {
                 // Does not cache the file if the segment was removed meanwhile: an open handle
                 // would keep its disk space in use.
-                self.lock().keep_open(at.segment, file.clone(), self.open_files_max);
+                self.inner.lock().keep_open(at.segment, file.clone(), self.open_files_max);
                 Ok(file)
             }
-            Err(_) if !self.lock().segments.contains_key(&at.segment) => Err(missing),
+            Err(_) if !self.inner.lock().segments.contains_key(&at.segment) => Err(missing),
             Err(error) => Err(Error::unreadable(what(), error)),
         }
     }

@@ -3,11 +3,12 @@
 use std::fs::{self, File, OpenOptions};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use futures_util::FutureExt;
+use parking_lot::Mutex;
 
 use super::format::{self, FILE_HEADER_BYTES, FRAME_HEADER_BYTES};
 use super::{Files, Options};
@@ -273,7 +274,7 @@ fn a_failed_write_or_sync_poisons_the_store() {
     let files = open(dir.path());
     let before = append(&files, 1, 100);
     let read_only = File::open(path(dir.path(), before.segment)).unwrap();
-    files.writer().replace_file(Arc::new(read_only));
+    files.writer.lock().replace_file(Arc::new(read_only));
     assert!(matches!(files.append(SHARD, &[payload(2, 9)]), Err(Error::Io { .. })));
     poisoned(&files);
     assert_eq!(files.read(before).unwrap(), payload(1, 100), "reads must still work");
@@ -282,7 +283,7 @@ fn a_failed_write_or_sync_poisons_the_store() {
     // Writes to /dev/null succeed, but syncs fail.
     let files = open(dir.path());
     let null = OpenOptions::new().write(true).open("/dev/null").unwrap();
-    files.writer().replace_file(Arc::new(null));
+    files.writer.lock().replace_file(Arc::new(null));
     append(&files, 3, 10);
     assert!(matches!(sync(&files), Err(Error::Io { op, .. }) if op.contains("syncing")));
     poisoned(&files);
@@ -302,11 +303,11 @@ fn a_full_disk_rejects_only_appends() {
     let files = open(dir.path());
     let before = append(&files, 1, 60_000);
     let full = OpenOptions::new().write(true).open("/dev/full").unwrap();
-    let file = files.writer().replace_file(Arc::new(full));
+    let file = files.writer.lock().replace_file(Arc::new(full));
     let error = files.append(SHARD, &[payload(2, 100)]).unwrap_err();
     assert!(error.is_full(), "{error}");
-    files.writer().replace_file(file);
-    files.writer().take_unsynced();
+    files.writer.lock().replace_file(file);
+    files.writer.lock().take_unsynced();
     append(&files, 3, 60_000);
     sync(&files).unwrap();
     drop(files);
@@ -359,7 +360,7 @@ fn sync_is_skipped_without_new_appends() {
     for n in 0..5 {
         append(&files, n, 40_000);
     }
-    let unsynced = files.writer().take_unsynced();
+    let unsynced = files.writer.lock().take_unsynced();
     assert_eq!(unsynced.files.len(), 5, "sealed segments must be included");
     assert!(unsynced.directory);
     append(&files, 9, 10);
@@ -386,15 +387,14 @@ fn payloads_are_read_while_others_are_appended_and_removed() {
                     if n % 16 == 0 {
                         sync(&files).unwrap();
                     }
-                    written.lock().unwrap().extend(at.into_iter().zip(payloads));
+                    written.lock().extend(at.into_iter().zip(payloads));
                 }
             }
         };
         let reader = || {
             let mut reads = 0;
             while !done.load(Ordering::Acquire) || reads == 0 {
-                let some: Vec<_> =
-                    written.lock().unwrap().iter().rev().step_by(7).cloned().collect();
+                let some: Vec<_> = written.lock().iter().rev().step_by(7).cloned().collect();
                 for (at, payload) in some {
                     assert_eq!(files.read(at).unwrap(), payload);
                     reads += 1;
@@ -406,7 +406,7 @@ fn payloads_are_read_while_others_are_appended_and_removed() {
         appenders.into_iter().for_each(|appender| appender.join().unwrap());
         done.store(true, Ordering::Release);
     });
-    let written = written.lock().unwrap();
+    let written = written.lock();
     assert_eq!(written.len(), 1600);
     for (at, payload) in written.iter() {
         assert_eq!(files.read(*at).unwrap(), payload);

@@ -190,14 +190,14 @@ impl MemoryEngine {
     /// Opens the key-value store on a simulated disk. Engines that were opened on that disk earlier
     /// can no longer write.
     pub fn open(disk: &Disk) -> Arc<Self> {
-        let epoch = disk.rows().open();
+        let epoch = disk.rows.lock().open();
         Arc::new(Self { disk: disk.clone(), epoch })
     }
 }
 
 impl View for MemoryEngine {
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, Error> {
-        let device = self.disk.rows();
+        let device = self.disk.rows.lock();
         device.status.check_epoch(self.epoch)?;
         device.get(family, key, u64::MAX)
     }
@@ -209,7 +209,7 @@ impl View for MemoryEngine {
         order: Order,
         limit: ScanLimit,
     ) -> Result<Vec<Row>, Error> {
-        let device = self.disk.rows();
+        let device = self.disk.rows.lock();
         device.status.check_epoch(self.epoch)?;
         device.scan(family, &range, order, limit, u64::MAX)
     }
@@ -217,7 +217,7 @@ impl View for MemoryEngine {
 
 impl Engine for MemoryEngine {
     fn write(&self, batch: WriteBatch) -> Result<Sequence, Error> {
-        let mut device = self.disk.rows();
+        let mut device = self.disk.rows.lock();
         device.status.check_writable(self.epoch)?;
         Ok(device.write(batch))
     }
@@ -226,16 +226,16 @@ impl Engine for MemoryEngine {
         // A sync covers only the writes made before this call, so read the last write's sequence
         // number now, not inside the future.
         let (sequence, delay) = {
-            let device = self.disk.rows();
+            let device = self.disk.rows.lock();
             (device.written, device.status.fault_settings.delay)
         };
         Box::pin(async move {
-            self.disk.rows().status.check_writable(self.epoch)?;
+            self.disk.rows.lock().status.check_writable(self.epoch)?;
             if !delay.is_zero() {
                 tokio::time::sleep(delay).await;
             }
             self.disk.wait_while_stalled(Device::Rows).await;
-            let mut device = self.disk.rows();
+            let mut device = self.disk.rows.lock();
             if device.status.finish_sync(self.epoch)? {
                 device.sync(sequence);
             }
@@ -244,7 +244,7 @@ impl Engine for MemoryEngine {
     }
 
     fn snapshot(&self) -> Arc<dyn View> {
-        let mut device = self.disk.rows();
+        let mut device = self.disk.rows.lock();
         let sequence = device.written;
         if device.status.epoch == self.epoch {
             *device.snapshots.entry(sequence).or_default() += 1;
@@ -254,11 +254,11 @@ impl Engine for MemoryEngine {
     }
 
     fn poison_reason(&self) -> Option<String> {
-        self.disk.rows().status.poison.clone()
+        self.disk.rows.lock().status.poison.clone()
     }
 
     fn stats(&self) -> EngineStats {
-        let device = self.disk.rows();
+        let device = self.disk.rows.lock();
         let memory_bytes = device.log.bytes() + device.state.bytes();
         EngineStats {
             memory_bytes,
@@ -282,7 +282,7 @@ struct Snapshot {
 
 impl View for Snapshot {
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, Error> {
-        let device = self.disk.rows();
+        let device = self.disk.rows.lock();
         device.status.check_epoch(self.epoch)?;
         device.get(family, key, self.sequence)
     }
@@ -294,7 +294,7 @@ impl View for Snapshot {
         order: Order,
         limit: ScanLimit,
     ) -> Result<Vec<Row>, Error> {
-        let device = self.disk.rows();
+        let device = self.disk.rows.lock();
         device.status.check_epoch(self.epoch)?;
         device.scan(family, &range, order, limit, self.sequence)
     }
@@ -302,7 +302,7 @@ impl View for Snapshot {
 
 impl Drop for Snapshot {
     fn drop(&mut self) {
-        let mut device = self.disk.rows();
+        let mut device = self.disk.rows.lock();
         if device.status.epoch != self.epoch {
             return;
         }
@@ -321,7 +321,7 @@ pub(super) struct DiskView(pub(super) Disk);
 
 impl View for DiskView {
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, Error> {
-        self.0.rows().get(family, key, u64::MAX)
+        self.0.rows.lock().get(family, key, u64::MAX)
     }
 
     fn scan(
@@ -331,6 +331,6 @@ impl View for DiskView {
         order: Order,
         limit: ScanLimit,
     ) -> Result<Vec<Row>, Error> {
-        self.0.rows().scan(family, &range, order, limit, u64::MAX)
+        self.0.rows.lock().scan(family, &range, order, limit, u64::MAX)
     }
 }

@@ -101,45 +101,45 @@ impl Faults {
 
     fn configure(&self, device: Device, change: impl FnOnce(&mut FaultSettings)) {
         match device {
-            Device::Rows => change(&mut self.disk.rows().status.fault_settings),
-            Device::Payloads => change(&mut self.disk.files().status.fault_settings),
+            Device::Rows => change(&mut self.disk.rows.lock().status.fault_settings),
+            Device::Payloads => change(&mut self.disk.files.lock().status.fault_settings),
         }
     }
 
     /// Simulates a machine crash. Synced data survives, plus the unsynced writes that `keep`
     /// specifies. Existing handles then fail.
     pub fn crash(&self, keep: CrashRetention) {
-        self.disk.rows().crash(keep.writes);
+        self.disk.rows.lock().crash(keep.writes);
         match keep.appends {
-            usize::MAX => drop(self.disk.files().end_process()),
-            count => self.disk.files().lose_power(Survivors::Oldest(count)),
+            usize::MAX => drop(self.disk.files.lock().end_process()),
+            count => self.disk.files.lock().lose_power(Survivors::Oldest(count)),
         }
     }
 
     /// Simulates a power loss. The `seed` chooses how many unsynced writes of rows survive, which
     /// is returned, and which unsynced sectors and directory entries.
     pub fn crash_seeded(&self, seed: u64) -> usize {
-        let mut rows = self.disk.rows();
+        let mut rows = self.disk.rows.lock();
         let writes = (mix(seed) % (rows.unsynced() as u64 + 1)) as usize;
         rows.crash(writes);
-        self.disk.files().lose_power(Survivors::Seeded(mix(seed)));
+        self.disk.files.lock().lose_power(Survivors::Seeded(mix(seed)));
         writes
     }
 
     /// Simulates a power loss in which the last write of rows is lost and the last write to a file
     /// is torn, unless they are synced. All earlier writes survive.
     pub fn crash_in_write(&self) {
-        let mut rows = self.disk.rows();
+        let mut rows = self.disk.rows.lock();
         let writes = rows.unsynced().saturating_sub(1);
         rows.crash(writes);
-        self.disk.files().lose_power(Survivors::AllButLast);
+        self.disk.files.lock().lose_power(Survivors::AllButLast);
     }
 
     /// Returns the number of unsynced writes and appends.
     pub fn unsynced(&self) -> CrashRetention {
         CrashRetention {
-            writes: self.disk.rows().unsynced(),
-            appends: self.disk.files().unsynced_appends().count(),
+            writes: self.disk.rows.lock().unsynced(),
+            appends: self.disk.files.lock().unsynced_appends().count(),
         }
     }
 
@@ -155,12 +155,12 @@ impl Faults {
 
     /// Limits the total size of the files, in bytes. Rows take no space.
     pub fn set_capacity(&self, capacity: Option<u64>) {
-        self.disk.files().capacity = capacity;
+        self.disk.files.lock().capacity = capacity;
     }
 
     /// Returns how often rare events have happened to the files, by name.
     pub fn file_events(&self) -> BTreeMap<&'static str, u64> {
-        self.disk.files().events.clone()
+        self.disk.files.lock().events.clone()
     }
 
     /// Sets whether the disk is full. Payload appends then fail; row writes still succeed, because
@@ -181,18 +181,18 @@ impl Faults {
 
     /// Sets the latency of payload reads.
     pub fn set_read_latency(&self, latency: ReadLatency) {
-        self.disk.files().latency = latency;
+        self.disk.files.lock().latency = latency;
     }
 
     /// Returns the number of asynchronous reads that have been delayed. Neighbors share a read.
     pub fn cold_reads(&self) -> u64 {
-        self.disk.files().cold_reads
+        self.disk.files.lock().cold_reads
     }
 
     /// Returns and resets the time that synchronous reads outside
     /// [`blocking::run`](crate::blocking::run) would have waited for the disk.
     pub fn take_blocked(&self) -> Duration {
-        std::mem::take(&mut self.disk.files().blocked)
+        std::mem::take(&mut self.disk.files.lock().blocked)
     }
 
     /// Sets whether syncs hang. Pending syncs complete when the stall is cleared.
@@ -202,33 +202,33 @@ impl Faults {
 
     /// Puts a row on a bad sector: reads of it fail until it is written again.
     pub fn fail_row_reads(&self, family: Family, key: &[u8], error: ReadError) {
-        self.disk.rows().corrupt(family, Bytes::copy_from_slice(key), Some(error));
+        self.disk.rows.lock().corrupt(family, Bytes::copy_from_slice(key), Some(error));
     }
 
     /// Puts a stored payload on a bad sector. Returns false if it is missing or empty.
     pub fn fail_payload_reads(&self, location: PayloadLocation, error: ReadError) -> bool {
-        self.disk.files().damage(location, Some(error.errno()))
+        self.disk.files.lock().damage(location, Some(error.errno()))
     }
 
     /// Corrupts a row: reads of it fail until it is written again.
     pub fn corrupt_row(&self, family: Family, key: &[u8]) {
-        self.disk.rows().corrupt(family, Bytes::copy_from_slice(key), None);
+        self.disk.rows.lock().corrupt(family, Bytes::copy_from_slice(key), None);
     }
 
     /// Returns all keys of a column family in order, for choosing a row to corrupt.
     pub fn row_keys(&self, family: Family) -> Vec<Bytes> {
         let all = KeyRange::new(Vec::new(), vec![0xff; 64]);
-        self.disk.rows().keys(family, &all)
+        self.disk.rows.lock().keys(family, &all)
     }
 
     /// Returns the locations of all stored payloads in order, for choosing one to corrupt.
     pub fn payload_locations(&self) -> Vec<PayloadLocation> {
-        self.disk.files().locations()
+        self.disk.files.lock().locations()
     }
 
     /// Flips a bit of a stored payload. Returns false if the payload is missing or empty.
     pub fn corrupt_payload(&self, location: PayloadLocation) -> bool {
-        self.disk.files().damage(location, None)
+        self.disk.files.lock().damage(location, None)
     }
 }
 

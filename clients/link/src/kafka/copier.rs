@@ -6,9 +6,10 @@
 mod lane;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use futures_util::future::try_join_all;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -81,10 +82,6 @@ impl Copier {
         Self { link, monitor, state: Mutex::default(), needs_metadata: Notify::new() }
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Sets the partitions to copy, and starts the lanes of new brokers.
     pub(super) fn start(
         self: &Arc<Self>,
@@ -113,7 +110,7 @@ impl Copier {
 
     /// Sets the partitions to copy, and returns the lanes that are new.
     fn assign(&self, cluster: &Cluster, ready: &BTreeMap<String, Configs>) -> Vec<(String, usize)> {
-        let (mut state, mut lanes) = (self.lock(), Vec::new());
+        let (mut state, mut lanes) = (self.state.lock(), Vec::new());
         let (mut previous, mut counts) = (std::mem::take(&mut state.partitions), BTreeMap::new());
         let ceiling = if self.link.registry.is_some() { 0 } else { u64::MAX };
         for (name, topic) in &cluster.topics {
@@ -151,13 +148,13 @@ impl Copier {
     }
 
     pub(super) fn set_ceilings(&self, ends: &Offsets) {
-        for (key, partition) in &mut self.lock().partitions {
+        for (key, partition) in &mut self.state.lock().partitions {
             partition.ceiling = ends.get(key).copied().unwrap_or(partition.ceiling);
         }
     }
 
     pub(super) fn report_progress(&self) {
-        let state = self.lock();
+        let state = self.state.lock();
         let all = || state.partitions.values().map(|partition| partition.progress);
         let lag = |it: Progress| Some(it.high_watermark?.saturating_sub(it.position?.end));
         self.monitor.set_backlog(all().map(lag).sum::<Option<u64>>().filter(|_| state.is_complete));

@@ -1,7 +1,6 @@
 //! The source cluster: pooled connections, its metadata, configs and offsets.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -12,6 +11,7 @@ use kafka_protocol::messages::{
     DescribeConfigsRequest, ListOffsetsRequest, MetadataRequest, MetadataResponse, TopicName,
 };
 use kafka_protocol::protocol::{Request, StrBytes};
+use parking_lot::Mutex;
 use tokio::time::timeout;
 
 use super::connection::{Connection, Connector, METADATA_VERSION, check};
@@ -109,10 +109,6 @@ pub(super) fn topic_name(name: &str) -> TopicName {
     TopicName(StrBytes::from_string(name.to_owned()))
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Source {
     pub(super) fn new(bootstrap: Vec<String>, connector: Connector) -> Self {
         Self { bootstrap, connector, idle: Mutex::default(), known: Mutex::default() }
@@ -127,7 +123,7 @@ impl Source {
         request: &R,
     ) -> Result<R::Response, Error> {
         let failed = |error: &str| Error::Unavailable(format!("Kafka at {address}: {error}"));
-        let mut idle = lock(&self.idle).get_mut(address).and_then(Vec::pop);
+        let mut idle = self.idle.lock().get_mut(address).and_then(Vec::pop);
         loop {
             let is_new = idle.is_none();
             let mut connection = match idle.take() {
@@ -140,7 +136,7 @@ impl Source {
             let response = timeout(REQUEST_TIMEOUT, connection.call(version, request)).await;
             match response.map_err(|_| failed("the request timed out"))? {
                 Ok(response) => {
-                    lock(&self.idle).entry(address.to_owned()).or_default().push(connection);
+                    self.idle.lock().entry(address.to_owned()).or_default().push(connection);
                     return Ok(response);
                 }
                 Err(error) if !is_new => tracing::debug!(address, error, "reconnecting"),
@@ -154,14 +150,14 @@ impl Source {
 
     /// Sends a request to the first broker that responds.
     async fn call_any<R: Request>(&self, version: i16, request: &R) -> Result<R::Response, Error> {
-        let (mut addresses, mut first_error) = (lock(&self.known).clone(), None);
+        let (mut addresses, mut first_error) = (self.known.lock().clone(), None);
         addresses.extend(
             self.bootstrap.iter().filter(|it| !addresses.contains(it)).cloned().collect::<Vec<_>>(),
         );
         for address in addresses {
             match Box::pin(self.call(&address, version, request)).await {
                 Ok(response) => {
-                    let mut known = lock(&self.known);
+                    let mut known = self.known.lock();
                     known.retain(|other| *other != address);
                     known.insert(0, address);
                     return Ok(response);
@@ -194,7 +190,7 @@ impl Source {
             }
         }
         let cluster = Cluster { unselected, ..parse_metadata(response) };
-        let mut known = lock(&self.known);
+        let mut known = self.known.lock();
         known.truncate(1);
         let others =
             Vec::from_iter(cluster.brokers.iter().filter(|it| !known.contains(it)).cloned());

@@ -1,7 +1,6 @@
 //! Decides who may read `/metrics` and `/status`. A link has no users, so it asks its cluster.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -9,6 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use http::StatusCode;
 use kontiki_client::v1::{DescribeClusterRequest, ErrorKind, WhoAmIRequest};
 use kontiki_client::{Client, Options, Security};
+use parking_lot::{Mutex, MutexGuard};
 use ring::digest::{SHA256, digest};
 use tokio::time::Instant;
 
@@ -72,7 +72,7 @@ impl Guard {
     }
 
     fn guesses(&self) -> MutexGuard<'_, Vec<Instant>> {
-        let mut guesses = self.guesses.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut guesses = self.guesses.lock();
         guesses.retain(|time| time.elapsed() < GUESS_WINDOW);
         guesses
     }

@@ -160,12 +160,12 @@ struct TestResponse {
 
 impl UnreadResponse for TestResponse {
     fn pending(&self) -> Option<(usize, Instant)> {
-        let share = self.share.lock().expect("sound");
+        let share = self.share.lock();
         share.as_ref().map(|share| (share.bytes, self.since))
     }
 
     fn abort(&self) {
-        self.share.lock().expect("sound").take();
+        self.share.lock().take();
         self.ended.store(true, Ordering::SeqCst);
     }
 }
@@ -206,5 +206,5 @@ async fn finished_responses_are_swept() {
         });
         memory.watch(Arc::downgrade(&response) as Weak<dyn UnreadResponse>);
     }
-    assert!(memory.unread.lock().expect("sound").all.len() <= 65);
+    assert!(memory.unread.lock().all.len() <= 65);
 }

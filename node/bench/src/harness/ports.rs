@@ -7,8 +7,9 @@
 //! Python harness, and 13,000 for the example.
 
 use std::net::{Ipv4Addr, SocketAddrV4, TcpListener, UdpSocket};
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU16, Ordering};
+
+use parking_lot::Mutex;
 
 /// The first port that tests use. It is above Kontiki's default ports, to avoid conflicts with a
 /// real node on this machine.
@@ -45,7 +46,7 @@ pub fn block(length: u16) -> anyhow::Result<SocketAddrV4> {
         let first = FIRST + u16::try_from(offset).expect("below COUNT");
         let sockets: Option<Vec<_>> = (first..first + length).map(address).map(reserve).collect();
         if let Some(sockets) = sockets {
-            let mut reservations = RESERVATIONS.lock().expect("the mutex is not poisoned");
+            let mut reservations = RESERVATIONS.lock();
             reservations.extend(sockets);
             let oldest = reservations.len().saturating_sub(RESERVATIONS_MAX);
             reservations.drain(..oldest);

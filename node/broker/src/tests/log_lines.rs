@@ -1,8 +1,9 @@
 //! Captures what a node on the test's own thread logs at the level INFO and above.
 
 use std::fmt::{Debug, Write as _};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tracing::dispatcher::{self, DefaultGuard};
 use tracing::field::Field;
 use tracing::span::{Attributes, Id, Record};
@@ -22,7 +23,7 @@ impl Subscriber for Lines {
             write!(line, "{field}={value:?} ").unwrap();
         };
         event.record(&mut append);
-        self.0.lock().unwrap().push(line);
+        self.0.lock().push(line);
     }
 
     fn new_span(&self, _: &Attributes<'_>) -> Id {
@@ -51,7 +52,7 @@ impl LogLines {
 
     /// Returns the number of lines that contain all `parts`.
     pub(super) fn count(&self, parts: &[&str]) -> usize {
-        let lines = self.lines.0.lock().unwrap();
+        let lines = self.lines.0.lock();
         lines.iter().filter(|line| parts.iter().all(|part| line.contains(*part))).count()
     }
 }

@@ -1,8 +1,8 @@
 //! A dispatcher gets the state of its queue from the state machine, and rarely from the rows.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,6 +11,7 @@ use kontiki_storage::engine::{EngineStats, KeyRange, Order, Row, ScanLimit, Sequ
 use kontiki_storage::key;
 use kontiki_storage::memory::Disk;
 use kontiki_storage::{Engine, Error, Family, View, WriteBatch};
+use parking_lot::Mutex;
 use tokio::time::sleep;
 
 use super::node::{BEGIN_MS, TestNode};
@@ -25,7 +26,7 @@ struct Counting<T: ?Sized> {
 
 impl<T: View + ?Sized> View for Counting<T> {
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, Error> {
-        *self.gets.lock().unwrap().entry(key.to_vec()).or_default() += 1;
+        *self.gets.lock().entry(key.to_vec()).or_default() += 1;
         self.inner.get(family, key)
     }
 
@@ -80,7 +81,7 @@ async fn node_with_queue() -> (TestNode, impl Fn() -> u64) {
     let location = core.catalog.locate("q", 0).unwrap();
     let (_, space) = core.raft.shard(location.shard).unwrap().view();
     let row = key::queue::queue(space, location.partition).to_vec();
-    (node, move || gets.lock().unwrap().get(&row).copied().unwrap_or(0))
+    (node, move || gets.lock().get(&row).copied().unwrap_or(0))
 }
 
 #[tokio::test(start_paused = true)]

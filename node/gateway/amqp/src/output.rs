@@ -5,12 +5,13 @@
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::pin::{Pin, pin};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use amq_protocol::protocol::AMQPClass;
 use kontiki_broker::memory::{Memory, Share, UnreadResponse};
+use kontiki_lock::Mutex;
 use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
@@ -99,10 +100,6 @@ impl Output {
         output
     }
 
-    fn state(&self) -> MutexGuard<'_, OutputState> {
-        self.state.lock().expect("lock is never poisoned")
-    }
-
     /// Sends a method through the connection's task.
     pub(crate) fn method(&self, channel: u16, method: &AMQPClass) {
         let mut frames = Frames::new(channel);
@@ -126,7 +123,7 @@ impl Output {
             return;
         }
         let size = bytes.capacity() + size_of::<Chunk>();
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if !state.closed {
             state.chunks.push(Chunk {
                 bytes,
@@ -153,7 +150,7 @@ impl Output {
         let Some(socket) = socket.upgrade() else { return false };
         let Ok(mut writer) = socket.try_lock() else { return false };
         let mut chunks = {
-            let mut state = self.state();
+            let mut state = self.state.lock();
             // After the close, the connection's task may have given up in the middle of a frame.
             if state.closed || state.chunks.is_empty() {
                 return false;
@@ -182,13 +179,13 @@ impl Output {
         if chunks.is_empty() {
             return matches!(Pin::new(&mut *writer).poll_flush(&mut context), Poll::Ready(Ok(())));
         }
-        self.state().chunks.splice(..0, chunks);
+        self.state.lock().chunks.splice(..0, chunks);
         false
     }
 
     /// Closes the buffer. The writer exits after writing the remaining frames.
     pub(crate) fn close(&self) {
-        self.state().closed = true;
+        self.state.lock().closed = true;
         self.added.notify_one();
     }
 
@@ -205,7 +202,7 @@ impl Output {
                 Err(io::Error::other("write failed, or client is not reading and memory is low"))
             }
         };
-        *self.state() = OutputState { closed: true, ..OutputState::default() };
+        *self.state.lock() = OutputState { closed: true, ..OutputState::default() };
         ended
     }
 
@@ -240,13 +237,13 @@ impl Output {
     }
 
     fn written_at(&self) -> Instant {
-        self.state().written_at.unwrap_or_else(Instant::now)
+        self.state.lock().written_at.unwrap_or_else(Instant::now)
     }
 
     /// Writes the buffered frames. Returns whether they were the last.
     async fn write_buffered(&self, writer: &mut Writer) -> io::Result<bool> {
         let (chunks, closed) = {
-            let mut state = self.state();
+            let mut state = self.state.lock();
             state.write_started_at = Some(Instant::now());
             (std::mem::take(&mut state.chunks), state.closed)
         };
@@ -257,11 +254,11 @@ impl Output {
                 0 => return Err(io::ErrorKind::WriteZero.into()),
                 written => IoSlice::advance_slices(&mut rest, written),
             }
-            let (mut state, now) = (self.state(), Some(Instant::now()));
+            let (mut state, now) = (self.state.lock(), Some(Instant::now()));
             (state.write_started_at, state.written_at) = (now, now);
         }
         writer.flush().await?;
-        self.state().write_started_at = None;
+        self.state.lock().write_started_at = None;
         Ok(closed)
     }
 }
@@ -272,7 +269,7 @@ fn slices_of(chunks: &[Chunk]) -> Vec<IoSlice<'_>> {
 
 impl UnreadResponse for Output {
     fn pending(&self) -> Option<(usize, Instant)> {
-        Some((self.unwritten(), self.state().write_started_at?))
+        Some((self.unwritten(), self.state.lock().write_started_at?))
     }
 
     fn abort(&self) {

@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use amq_protocol::types::FieldTable;
+use kontiki_lock::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use crate::topology::{AmqpError, Hosts};
@@ -94,7 +95,7 @@ pub(crate) struct IndexGuard {
 
 impl Drop for IndexGuard {
     fn drop(&mut self) {
-        let mut index = lock(&self.index);
+        let mut index = self.index.lock();
         let Some(count) = index.get_mut(&self.key) else { return };
         *count -= 1;
         if *count == 0 {
@@ -137,29 +138,31 @@ pub(crate) struct Registration {
 impl Registry {
     /// Returns all connections, sorted by name.
     pub fn connections(&self) -> Vec<ConnectionInfo> {
-        let entries: Vec<_> = lock(&self.entries).values().cloned().collect();
-        entries.iter().map(|entry| lock(&entry.info).clone()).collect()
+        let entries: Vec<_> = self.entries.lock().values().cloned().collect();
+        entries.iter().map(|entry| entry.info.lock().clone()).collect()
     }
 
     /// Returns the connections that consume from a queue, sorted by name.
     pub fn consuming(&self, vhost: &str, queue: &str) -> Vec<ConnectionInfo> {
-        let names: BTreeSet<String> = lock(&self.index)
+        let names: BTreeSet<String> = self
+            .index
+            .lock()
             .range((vhost.to_owned(), queue.to_owned(), String::new())..)
             .take_while(|(key, _)| key.0 == vhost && key.1 == queue)
             .map(|(key, _)| key.2.clone())
             .collect();
-        let entries = names.iter().filter_map(|name| lock(&self.entries).get(name).cloned());
-        entries.map(|entry| lock(&entry.info).clone()).collect()
+        let entries = names.iter().filter_map(|name| self.entries.lock().get(name).cloned());
+        entries.map(|entry| entry.info.lock().clone()).collect()
     }
 
     /// Closes a connection with 320 CONNECTION_FORCED. Returns false if it does not exist.
     pub fn close(&self, name: &str, reason: &str) -> bool {
-        let entry = lock(&self.entries).get(name).cloned();
+        let entry = self.entries.lock().get(name).cloned();
         entry.map(|entry| entry.close(Fault::new(AmqpError::CONNECTION_FORCED, reason))).is_some()
     }
 
     pub(crate) fn add(&self, mut info: ConnectionInfo) -> Registration {
-        let mut entries = lock(&self.entries);
+        let mut entries = self.entries.lock();
         // Make the name unique: an earlier connection from the same address and port may still be
         // closing.
         while entries.contains_key(&info.name) {
@@ -178,12 +181,12 @@ impl Registration {
     pub(crate) fn index(&self, queue: &str) -> Arc<IndexGuard> {
         let info = self.info();
         let key = (info.vhost.clone(), queue.to_owned(), info.name.clone());
-        *lock(&self.index).entry(key.clone()).or_default() += 1;
+        *self.index.lock().entry(key.clone()).or_default() += 1;
         Arc::new(IndexGuard { index: Arc::clone(&self.index), key })
     }
 
     pub(crate) fn info(&self) -> MutexGuard<'_, ConnectionInfo> {
-        lock(&self.entry.info)
+        self.entry.info.lock()
     }
 
     pub(crate) fn close(&self, fault: Fault) {
@@ -204,12 +207,8 @@ impl Registration {
 
 impl Drop for Registration {
     fn drop(&mut self) {
-        lock(&self.entries).remove(&self.info().name);
+        self.entries.lock().remove(&self.info().name);
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("lock is never poisoned")
 }
 
 #[cfg(test)]
@@ -230,6 +229,6 @@ mod tests {
             assert_eq!(registry.consuming("/", "q").len(), expected);
             consumers.pop();
         }
-        assert!(lock(&registry.index).is_empty());
+        assert!(registry.index.lock().is_empty());
     }
 }

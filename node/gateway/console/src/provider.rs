@@ -1,12 +1,13 @@
 //! Requests to an OpenID provider: discovery, keys, tokens and revocation.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use http::{StatusCode, header};
 use kontiki_broker::access::IssuerOptions;
 use kontiki_broker::{Code, Error, Kind};
+use parking_lot::Mutex;
 use reqwest::{Certificate, Client, Proxy, RequestBuilder, Url};
 use serde::Deserialize;
 use tokio::sync::Semaphore;
@@ -206,8 +207,7 @@ impl Provider {
     }
 
     pub(crate) async fn metadata(&self) -> Result<Arc<Metadata>, Error> {
-        let cache = || self.metadata.lock().unwrap_or_else(PoisonError::into_inner);
-        let cached = cache().clone();
+        let cached = self.metadata.lock().clone();
         if let Some((_, metadata)) = cached.filter(|(at, _)| at.elapsed() < METADATA_LIFETIME) {
             return Ok(metadata);
         }
@@ -219,7 +219,7 @@ impl Provider {
             return Err(unavailable(format_args!("has the issuer {:?}", metadata.issuer)));
         }
         let metadata = Arc::new(metadata);
-        *cache() = Some((Instant::now(), Arc::clone(&metadata)));
+        *self.metadata.lock() = Some((Instant::now(), Arc::clone(&metadata)));
         Ok(metadata)
     }
 

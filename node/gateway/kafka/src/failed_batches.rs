@@ -6,9 +6,9 @@
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use kontiki_records::Producer;
+use parking_lot::Mutex;
 
 /// The table is cleared at this size, which costs the producers in it one more retry.
 const ENTRIES_MAX: usize = 65_536;
@@ -52,13 +52,9 @@ pub(crate) enum BatchPosition {
 pub(crate) struct FailedBatches(Mutex<BTreeMap<BatchSource, i32>>);
 
 impl FailedBatches {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<BatchSource, i32>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Records a failure. A connection must record its failures in request order.
     pub(crate) fn record(&self, source: BatchSource, sequence: i32) {
-        let mut failed = self.lock();
+        let mut failed = self.0.lock();
         if failed.len() >= ENTRIES_MAX {
             failed.clear();
         }
@@ -80,7 +76,7 @@ impl FailedBatches {
         sequence: i32,
         has_failed: bool,
     ) -> BatchPosition {
-        let failed = self.lock();
+        let failed = self.0.lock();
         let starts_retry = match failed.get(&source) {
             Some(last) => !is_after(sequence, *last),
             None if has_failed => false,
@@ -147,7 +143,7 @@ mod tests {
         for connection in 0..=ENTRIES_MAX as u64 {
             failed.record(source(connection, "a"), 5);
         }
-        assert_eq!(failed.lock().len(), 1);
+        assert_eq!(failed.0.lock().len(), 1);
         assert_eq!(failed.position(source(1, "a"), 5, true), AfterFailure);
     }
 

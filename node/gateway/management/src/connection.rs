@@ -1,7 +1,7 @@
 //! HTTP request handling: authentication, body limits and response encoding.
 
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,6 +19,7 @@ use kontiki_gateway::http::{
     read_body,
 };
 use kontiki_gateway::peer_info::PeerInfo;
+use parking_lot::Mutex;
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
 use tokio::sync::mpsc;

@@ -2,11 +2,12 @@
 
 use std::collections::HashMap;
 use std::hash::Hash;
-use std::sync::{Arc, PoisonError, RwLock, Weak};
+use std::sync::{Arc, Weak};
 
 use kontiki_broker::access::policy::{Account, LABEL, Policy, Service, TOPIC_LABEL};
 use kontiki_broker::exchanges::{Exchange, sns};
 use kontiki_broker::queues::{QueueInfo, QueueSettings};
+use parking_lot::RwLock;
 
 use crate::options::Options;
 use crate::wire::json;
@@ -52,13 +53,11 @@ impl PolicyCache {
         let text = queue.settings.labels.get(LABEL)?;
         // A restored queue can have the id and the version of a deleted one.
         let key = (queue.id, queue.settings_version, queue.created_ms);
-        if let Some((_, cached)) =
-            self.queues.read().unwrap_or_else(PoisonError::into_inner).get(&key)
-        {
+        if let Some((_, cached)) = self.queues.read().get(&key) {
             return Some(Arc::clone(cached));
         }
         let policy = compile_stored(text, Service::Sqs, &queue.name, options);
-        let mut all = self.queues.write().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.queues.write();
         if all.len() == all.capacity() {
             all.retain(|_, (settings, _)| settings.strong_count() > 0);
         }
@@ -73,8 +72,7 @@ impl PolicyCache {
         options: &Options,
     ) -> Option<Arc<Policy>> {
         let text = exchange.labels.get(TOPIC_LABEL)?;
-        if let Some((version, cached)) =
-            self.topics.read().unwrap_or_else(PoisonError::into_inner).get(&exchange.name)
+        if let Some((version, cached)) = self.topics.read().get(&exchange.name)
             && Arc::ptr_eq(version, exchange)
         {
             return Some(Arc::clone(cached));
@@ -96,7 +94,7 @@ fn compile_stored(text: &str, service: Service, name: &str, options: &Options) -
 }
 
 fn insert<K: Eq + Hash, V>(cache: &RwLock<HashMap<K, V>>, key: K, value: V) {
-    let mut all = cache.write().unwrap_or_else(PoisonError::into_inner);
+    let mut all = cache.write();
     if all.len() >= CACHED_MAX {
         all.clear();
     }
@@ -136,6 +134,6 @@ mod tests {
             cache.get_or_compile(&one, &options).unwrap();
         }
         assert!(Arc::ptr_eq(&first, &cache.get_or_compile(&current[0], &options).unwrap()));
-        assert!(cache.queues.read().unwrap().len() < 10_000);
+        assert!(cache.queues.read().len() < 10_000);
     }
 }

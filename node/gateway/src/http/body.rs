@@ -1,7 +1,7 @@
 //! Request and response bodies, counted against the node's memory budget.
 
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,6 +11,7 @@ use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt as _, Full, StreamBody};
 use hyper::body::{Body, Frame};
 use kontiki_broker::memory::{Memory, Purpose, Share, UnreadResponse};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -91,7 +92,7 @@ pub(super) fn complete(mut response: Response<Bytes>) -> Response<UnsyncBoxBody<
     let Some(Continuation(rest)) = response.extensions_mut().remove() else {
         return response.map(|body| Full::new(body).map_err(io::Error::other).boxed_unsync());
     };
-    let rest = stream::poll_fn(move |cx| rest.lock().expect("never shared").poll_next_unpin(cx));
+    let rest = stream::poll_fn(move |cx| rest.lock().poll_next_unpin(cx));
     response.map(|first| {
         let frames = stream::iter([Ok(first)]).chain(rest).map(|chunk| chunk.map(Frame::data));
         StreamBody::new(frames).boxed_unsync()

@@ -1,9 +1,10 @@
 //! Tests of a pipeline's ordering, limits and shutdown, without a broker.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio_stream::wrappers::ReceiverStream;
@@ -58,7 +59,7 @@ impl PipelineHandler<Request, u64> for FakeHandler {
 
     fn start(&self, (id, _): Request) -> BoxFuture<'static, u64> {
         let (end, ended) = oneshot::channel();
-        self.completions.lock().expect("unpoisoned").insert(id, end);
+        self.completions.lock().insert(id, end);
         self.starting.try_send(id).expect("the channel has capacity");
         async move {
             ended.await.expect("the test completes the request");
@@ -100,12 +101,7 @@ impl Fixture {
     }
 
     fn complete(&self, id: u64) {
-        let end = self
-            .completions
-            .lock()
-            .expect("unpoisoned")
-            .remove(&id)
-            .expect("the request has started");
+        let end = self.completions.lock().remove(&id).expect("the request has started");
         end.send(()).expect("the request is pending");
     }
 

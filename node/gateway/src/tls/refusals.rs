@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use rustls::pki_types::UnixTime;
 use rustls::{AlertDescription, CertificateError};
 use tokio::time::Instant;
@@ -81,7 +81,7 @@ struct Window {
 impl RefusalLimit {
     /// If this refusal should be logged, returns how many were not since the last one that was.
     pub(crate) fn admit(&self, host: &str, why: &str) -> Option<u64> {
-        let mut window = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut window = self.0.lock();
         if window.began.is_none_or(|began| began.elapsed() >= WINDOW) {
             window.began = Some(Instant::now());
             window.logged.clear();

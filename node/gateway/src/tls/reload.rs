@@ -1,6 +1,6 @@
 //! Reloads the certificate files when they change, unless the new ones are unusable.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use rustls::pki_types::UnixTime;
@@ -113,7 +113,7 @@ impl Tls {
                  connections fail until other nodes and clients trust that authority"
             );
         }
-        *self.current.write().unwrap_or_else(PoisonError::into_inner) = configs;
+        *self.current.write() = configs;
         Ok(())
     }
 }

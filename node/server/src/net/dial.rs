@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
@@ -12,6 +12,7 @@ use kontiki_gateway::accept::ListenerSecurity;
 use kontiki_gateway::secret::Secret;
 use kontiki_gateway::tls::{PlainText, Tls};
 use kontiki_raft::{Dialer, TaskGroup};
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tonic::transport::{Channel, Endpoint};
@@ -165,7 +166,7 @@ impl Dialer for PeerDialer {
     }
 
     fn dial(&self, address: &str) -> Channel {
-        let mut channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut channels = self.channels.lock();
         if let Some(channel) = channels.get(address) {
             return channel.clone();
         }
@@ -181,7 +182,7 @@ impl Dialer for PeerDialer {
     }
 
     fn evict(&self, address: &str) {
-        self.channels.lock().unwrap_or_else(PoisonError::into_inner).remove(address);
+        self.channels.lock().remove(address);
     }
 }
 
@@ -192,7 +193,7 @@ mod tests {
     use super::*;
 
     fn cached_addresses(peers: &PeerDialer) -> Vec<String> {
-        peers.channels.lock().expect("the lock is not poisoned").keys().cloned().collect()
+        peers.channels.lock().keys().cloned().collect()
     }
 
     #[tokio::test]

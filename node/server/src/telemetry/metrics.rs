@@ -1,10 +1,11 @@
 //! The registry behind `/metrics`. A test checks that `docs/reference/metrics.md` lists exactly
 //! these metrics.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use kontiki_storage::Engine;
 use kontiki_storage::payload::Payloads;
+use parking_lot::Mutex;
 use prometheus_client::encoding::prometheus_text;
 use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::Registry;
@@ -35,7 +36,7 @@ impl Default for Metrics {
 impl Metrics {
     /// Calls `register` with the registry, to add metrics.
     pub fn register(&self, register: impl FnOnce(&mut Registry)) {
-        register(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner));
+        register(&mut self.0.lock());
     }
 
     /// Registers the storage metrics.
@@ -53,7 +54,7 @@ impl Metrics {
     /// Encodes all metrics in the Prometheus text format.
     pub fn render(&self) -> String {
         let mut page = String::new();
-        let registry = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let registry = self.0.lock();
         prometheus_text::encode(&mut page, &registry).expect("writing to a String cannot fail");
         page
     }

@@ -6,12 +6,13 @@ mod token;
 
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError, RwLock, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use kontiki_base::{Code, Error, Kind, Tasks};
 use kontiki_shards::Node;
 use kontiki_state::catalog::access::Access;
+use parking_lot::{Mutex, RwLock};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -250,12 +251,12 @@ impl Authenticator {
     }
 
     fn read_files(&self) -> Result<(), String> {
-        let mut files = self.0.files.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut files = self.0.files.lock();
         let mut secrets = Secrets::clone(&self.secrets());
         let (has_changed, result) = files.load(&self.0.options, &mut secrets);
         if has_changed {
             self.0.issuers.load(&secrets);
-            *self.0.secrets.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(secrets);
+            *self.0.secrets.write() = Arc::new(secrets);
             tracing::info!("reloaded [access] files");
             self.invalidate_caches();
         }
@@ -270,8 +271,8 @@ impl Authenticator {
     /// Invalidates all cached identities and logins, by incrementing the access-change counter.
     fn invalidate_caches(&self) {
         self.0.epoch.send_modify(|epoch| *epoch += 1);
-        self.0.identities.write().unwrap_or_else(PoisonError::into_inner).clear();
-        self.0.logins.write().unwrap_or_else(PoisonError::into_inner).clear();
+        self.0.identities.write().clear();
+        self.0.logins.write().clear();
     }
 
     pub(crate) fn access(&self) -> Arc<Access> {
@@ -279,29 +280,29 @@ impl Authenticator {
     }
 
     pub(crate) fn inheritance(&self) -> Arc<Inheritance> {
-        let mut cache = self.0.inheritance.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cache = self.0.inheritance.lock();
         self.0.node.catalog.read(|catalog| cache.get(catalog))
     }
 
     /// Sets the account whose users and roles the policies of SQS and SNS name (`sqs.account`).
     /// Call it before any client logs in.
     pub fn set_sqs_account(&self, account: String) {
-        *self.0.policies.lock().unwrap_or_else(PoisonError::into_inner) = PolicyIndex::new(account);
+        *self.0.policies.lock() = PolicyIndex::new(account);
     }
 
     /// Returns a queue or exchange whose SQS or SNS policy allows `user` something by name.
     pub(crate) fn policy_allowing(&self, user: &str) -> Option<String> {
-        let index = self.0.policies.lock().unwrap_or_else(PoisonError::into_inner);
+        let index = self.0.policies.lock();
         self.0.node.catalog.read(|catalog| index.allowing(catalog, user))
     }
 
     fn policies(&self) -> Arc<DenyingPolicies> {
-        let mut index = self.0.policies.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut index = self.0.policies.lock();
         self.0.node.catalog.read(|catalog| index.get(catalog))
     }
 
     pub(crate) fn secrets(&self) -> Arc<Secrets> {
-        Arc::clone(&self.0.secrets.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.0.secrets.read())
     }
 
     /// The fast path of [`Authenticator::authenticate`]: succeeds only if authentication is
@@ -330,7 +331,7 @@ impl Authenticator {
         from: Option<IpAddr>,
     ) -> Option<Arc<Login>> {
         let key = (from, self.credential_hash(credentials)?);
-        let logins = self.0.logins.read().unwrap_or_else(PoisonError::into_inner);
+        let logins = self.0.logins.read();
         let (_, login) = logins.get(&key).filter(|(epoch, _)| *epoch == self.epoch())?;
         (self.time_left(&login.credential) != Some(Duration::ZERO)).then(|| Arc::clone(login))
     }
@@ -390,7 +391,7 @@ impl Authenticator {
         };
         let login = self.record_login(checked, name, from)?;
         if let Some(key) = self.credential_hash(credentials) {
-            let mut logins = self.0.logins.write().unwrap_or_else(PoisonError::into_inner);
+            let mut logins = self.0.logins.write();
             if logins.len() >= CACHE_ENTRIES_MAX {
                 logins.clear();
             }

@@ -2,10 +2,10 @@
 
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use kontiki_state::catalog::access::PRINCIPAL_BYTES_MAX;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// Number of failures at which the backoff starts.
@@ -32,7 +32,7 @@ pub(crate) struct LoginFailures(Mutex<HashMap<Key, (u32, Instant)>>);
 impl LoginFailures {
     /// Returns how long this address must wait before it may try `name` again.
     pub(crate) fn remaining_backoff(&self, from: Option<IpAddr>, name: &str) -> Option<Duration> {
-        let entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let entries = self.0.lock();
         let (count, last) = entries.get(&key(from, name))?;
         let left = backoff(*count).checked_sub(last.elapsed())?;
         (!left.is_zero()).then_some(left)
@@ -40,7 +40,7 @@ impl LoginFailures {
 
     /// Records a failed login.
     pub(crate) fn add(&self, from: Option<IpAddr>, name: &str) {
-        let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = self.0.lock();
         if entries.len() >= ENTRIES_MAX {
             entries.retain(|_, (_, last)| last.elapsed() < BACKOFF_MAX);
         }
@@ -59,7 +59,7 @@ impl LoginFailures {
 
     /// Resets the failure count after a successful login.
     pub(crate) fn reset(&self, from: Option<IpAddr>, name: &str) {
-        let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = self.0.lock();
         if !entries.is_empty() {
             entries.remove(&key(from, name));
         }

@@ -1,13 +1,14 @@
 //! Enforces Kafka's client quotas on this node.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_state::catalog::access::PRINCIPAL_BYTES_MAX;
 use kontiki_state::catalog::client_quota::{ClientQuota, EntityName, QuotaEntity, Traffic};
+use parking_lot::Mutex;
 
-use crate::usage::{TokenBucket, lock};
+use crate::usage::TokenBucket;
 
 /// Maximum number of limits whose usage is tracked. Clients choose their ids, so there can be many.
 const LIMITS_MAX: usize = 10_000;
@@ -31,7 +32,7 @@ impl RateLimit {
 
     /// Counts transferred bytes. Returns how long the client must pause.
     pub fn charge(&self, bytes: usize) -> Duration {
-        let (mut bucket, rate) = (lock(&self.bucket), self.bytes_per_s as f64);
+        let (mut bucket, rate) = (self.bucket.lock(), self.bytes_per_s as f64);
         let delay = bucket.take(bytes as f64, rate);
         // A produce request is served after each pause, so its debt could grow without bound and
         // delay the client long after it has slowed down. A fetch is not served while in debt.
@@ -75,7 +76,7 @@ impl RateLimits {
     }
 
     fn limit(&self, key: (Traffic, QuotaEntity), bytes_per_s: u64) -> Arc<RateLimit> {
-        let mut limits = lock(&self.0);
+        let mut limits = self.0.lock();
         if let Some(limit) = limits.get(&key).filter(|limit| limit.bytes_per_s == bytes_per_s) {
             return Arc::clone(limit);
         }

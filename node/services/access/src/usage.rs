@@ -1,11 +1,12 @@
 //! Enforces a user's quota on this node: connections, request rate and byte rate.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use kontiki_base::{Code, Error, Kind};
 use kontiki_state::catalog::access::Quota;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// One read or write uses at most 1/N of the user's per-second byte quota, so that a large response
@@ -72,10 +73,6 @@ impl Drop for ConnectionPermit {
     }
 }
 
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Usage {
     /// Creates a tracker with no usage and full buckets.
     pub fn new(name: Arc<str>, quota: Quota) -> Self {
@@ -91,12 +88,12 @@ impl Usage {
 
     /// Returns the number of open connections, and their quota; 0 if it is unlimited.
     pub fn connections(&self) -> (u64, u64) {
-        (self.connections.load(Ordering::Relaxed).into(), lock(&self.quota).connections.into())
+        (self.connections.load(Ordering::Relaxed).into(), self.quota.lock().connections.into())
     }
 
     /// Replaces the quota, effective immediately.
     pub(crate) fn set_quota(&self, quota: Quota) {
-        *lock(&self.quota) = quota;
+        *self.quota.lock() = quota;
     }
 
     fn throttled(&self, limit: impl std::fmt::Display, unit: &str, after: Duration) -> Error {
@@ -114,7 +111,7 @@ impl Usage {
     /// # Errors
     /// `Throttled`, if the connection quota is reached.
     pub fn connect(self: &Arc<Self>) -> Result<ConnectionPermit, Error> {
-        let max = lock(&self.quota).connections;
+        let max = self.quota.lock().connections;
         let before = self.connections.fetch_add(1, Ordering::Relaxed);
         let permit = ConnectionPermit(Arc::clone(self));
         if max > 0 && before >= max {
@@ -128,11 +125,11 @@ impl Usage {
     /// # Errors
     /// Fails with `Throttled` if the request rate quota is exceeded.
     pub fn request(&self) -> Result<(), Error> {
-        let rate = lock(&self.quota).requests_per_s;
+        let rate = self.quota.lock().requests_per_s;
         if rate == 0 {
             return Ok(());
         }
-        let mut requests = lock(&self.requests);
+        let mut requests = self.requests.lock();
         requests.refill(rate.into());
         match requests.time_until(1.0, rate.into()) {
             Some(after) => Err(self.throttled(rate, "requests per second", after)),
@@ -146,27 +143,27 @@ impl Usage {
     /// Counts a request that is served even above the quota. Returns how long to throttle the
     /// client.
     pub fn charge_request(&self) -> Duration {
-        let rate = f64::from(lock(&self.quota).requests_per_s);
+        let rate = f64::from(self.quota.lock().requests_per_s);
         if rate == 0.0 {
             return Duration::ZERO;
         }
-        lock(&self.requests).take(1.0, rate).unwrap_or_default()
+        self.requests.lock().take(1.0, rate).unwrap_or_default()
     }
 
     /// Returns the maximum bytes per read or write, or `None` if the byte rate is unlimited.
     pub fn chunk_bytes(&self) -> Option<usize> {
-        let rate = lock(&self.quota).bytes_per_s;
+        let rate = self.quota.lock().bytes_per_s;
         let chunk_bytes = (rate / CHUNKS_PER_SECOND).max(CHUNK_BYTES_MIN);
         (rate > 0).then(|| usize::try_from(chunk_bytes).unwrap_or(usize::MAX))
     }
 
     /// Counts bytes that were read or written. Returns how long the connection must pause.
     pub fn transferred(&self, bytes: usize) -> Option<Duration> {
-        let rate = lock(&self.quota).bytes_per_s as f64;
+        let rate = self.quota.lock().bytes_per_s as f64;
         if rate == 0.0 {
             return None;
         }
-        lock(&self.bytes).take(bytes as f64, rate)
+        self.bytes.lock().take(bytes as f64, rate)
     }
 }
 

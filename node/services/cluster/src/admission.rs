@@ -68,7 +68,7 @@ impl Cluster {
         mut callers: Vec<ForeignCaller>,
         rejected_by: Option<String>,
     ) -> bool {
-        let invited_to = self.0.invited_to.lock().expect("nothing panics under this lock").clone();
+        let invited_to = self.0.invited_to.lock().clone();
         let intended = invited_to.or(rejected_by);
         callers.retain(|caller| intended.as_ref().is_none_or(|id| *id == caller.cluster_id));
         !callers.is_empty() && self.join_existing(&callers).await.is_ok()

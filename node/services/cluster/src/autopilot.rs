@@ -9,9 +9,9 @@ mod observe;
 mod outages;
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard};
 
 use kontiki_base::Error;
+use kontiki_lock::{Mutex, MutexGuard};
 use kontiki_proto::node::status_response::WaitingMove;
 use kontiki_shards::boxed;
 use kontiki_state::catalog::{AutopilotMode, Catalog, Command, NodeState, plan};
@@ -43,7 +43,7 @@ pub(crate) struct State {
 
 impl Autopilot {
     pub(crate) fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().expect("nothing panics under this lock")
+        self.0.lock()
     }
 }
 

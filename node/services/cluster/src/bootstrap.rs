@@ -46,8 +46,7 @@ impl Cluster {
                 Err(reason) => {
                     if reason != logged {
                         tracing::info!(%reason, "waiting to bootstrap or join a cluster");
-                        let waits_for = self.0.wait_reason.lock();
-                        waits_for.expect("nothing panics under this lock").clone_from(&reason);
+                        self.0.wait_reason.lock().clone_from(&reason);
                         logged = reason;
                     }
                     // This sync fails if the disk has failed, which ends the retries: only a
@@ -109,7 +108,7 @@ impl Cluster {
         bootstrap_at: Instant,
         rejected_by: &mut Option<String>,
     ) -> Result<(), String> {
-        let join = self.0.join.lock().expect("nothing panics under this lock").clone();
+        let join = self.0.join.lock().clone();
         let mut addresses = join;
         let others = self.0.initial_members.iter().filter(|(node, _)| **node != self.0.node);
         addresses.extend(others.map(|(_, address)| address.clone()));
@@ -320,7 +319,7 @@ impl Cluster {
         identity: Identity,
     ) -> Result<(), kontiki_storage::Error> {
         identity.store(self.0.engine.as_ref()).await?;
-        *self.lock_identity() = identity;
+        *self.0.identity.lock() = identity;
         Ok(())
     }
 
@@ -331,7 +330,7 @@ impl Cluster {
         member: &IdentifyResponse,
     ) -> Result<(), String> {
         upgrade::check_release(member)?;
-        let invited_to = self.0.invited_to.lock().expect("nothing panics under this lock").clone();
+        let invited_to = self.0.invited_to.lock().clone();
         let invited = invited_to.as_ref() == Some(&member.cluster_id);
         let request = JoinRequest { spec: encode_spec(&self.spec()), invited };
         let result = self.with_timeout(self.peer(address).join(self.request(request))).await;
@@ -344,7 +343,7 @@ impl Cluster {
                 // A running member already has this node's id. Forget the operator's invitation to
                 // join, so that this node does not take that member's place when the member
                 // restarts.
-                *self.0.invited_to.lock().expect("nothing panics under this lock") = None;
+                *self.0.invited_to.lock() = None;
             }
             return Err(format!("join request to {address} failed: {}", failure.message));
         }
@@ -512,11 +511,9 @@ impl Cluster {
                 return Err(Error::invalid("cluster_id", &request.cluster_id, &expected));
             }
             None => {
-                let mut join = self.0.join.lock().expect("nothing panics under this lock");
+                let mut join = self.0.join.lock();
                 join.clone_from(&request.members);
-                let invited_to = self.0.invited_to.lock();
-                *invited_to.expect("nothing panics under this lock") =
-                    Some(request.cluster_id.clone());
+                *self.0.invited_to.lock() = Some(request.cluster_id.clone());
             }
         }
         self.wake();

@@ -7,11 +7,11 @@
 //! working disks and can take over as leaders.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use kontiki_lock::Mutex;
 use kontiki_proto::node::DiskState;
 use kontiki_raft::Shard;
 use kontiki_storage::id::NodeId;
@@ -45,7 +45,7 @@ impl Cluster {
     }
 
     fn save_report(&self, state: &DiskState) {
-        let mut reports = self.0.disks.reports.lock().expect("nothing panics under this lock");
+        let mut reports = self.0.disks.reports.lock();
         reports.insert(NodeId(state.node_id), (*state, Instant::now()));
     }
 
@@ -62,7 +62,7 @@ impl Cluster {
 
     fn recent_report(&self, node: NodeId) -> Option<DiskState> {
         let valid = self.0.options.check_interval() * VALID_ROUNDS;
-        let reports = self.0.disks.reports.lock().expect("nothing panics under this lock");
+        let reports = self.0.disks.reports.lock();
         reports.get(&node).filter(|(_, at)| at.elapsed() < valid).map(|(state, _)| *state)
     }
 
@@ -144,7 +144,7 @@ impl Cluster {
     /// Returns the number of voters with low disk space if the others are too few for a quorum,
     /// otherwise 0.
     fn blocking_followers(&self, shard: &Shard) -> u32 {
-        if self.0.disks.reports.lock().expect("nothing panics under this lock").is_empty() {
+        if self.0.disks.reports.lock().is_empty() {
             return 0;
         }
         let voters = shard.status().voters;

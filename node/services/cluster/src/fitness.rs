@@ -16,9 +16,9 @@ pub(crate) mod tests;
 mod verdict;
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use kontiki_lock::Mutex;
 use kontiki_proto::node::{Fitness, fitness};
 use kontiki_raft::Shard;
 use kontiki_shards::Isolation;
@@ -95,10 +95,6 @@ fn catalog_voters(catalog: &Catalog) -> Option<Vec<u32>> {
 }
 
 impl Cluster {
-    fn judgment(&self) -> MutexGuard<'_, State> {
-        self.0.judgment.0.lock().expect("nothing panics under this lock")
-    }
-
     /// Returns this node's measurements and its last judgment, for its status report.
     pub(crate) fn fitness_report(&self) -> Fitness {
         let links = self.0.raft.link_states().into_iter().map(|link| fitness::Link {
@@ -110,17 +106,17 @@ impl Cluster {
             relayed: link.is_relayed,
         });
         let (links, sync_ms) = (links.collect(), millis(self.0.raft.last_syncs().0));
-        Fitness { links, sync_ms, ..self.judgment().verdict.own.clone() }
+        Fitness { links, sync_ms, ..self.0.judgment.0.lock().verdict.own.clone() }
     }
 
     /// Records that this node is stopping, so that it keeps no leadership and is given none.
     pub(crate) fn set_stopping(&self) {
-        self.judgment().verdict.own.stopping = true;
+        self.0.judgment.0.lock().verdict.own.stopping = true;
     }
 
     /// Returns the slow nodes that give up their leaderships, and this node's isolation.
     pub(crate) fn demotions(&self) -> (Vec<NodeId>, Isolation) {
-        let state = self.judgment();
+        let state = self.0.judgment.0.lock();
         (state.verdict.slow_nodes.iter().copied().map(NodeId).collect(), state.verdict.isolation)
     }
 
@@ -128,7 +124,7 @@ impl Cluster {
     pub(crate) fn rank(&self, node: NodeId) -> Rank {
         let is_available = self.0.raft.reachable(node) && !self.is_known_stalled(node);
         let is_low = self.may_be_low(node);
-        let state = self.judgment();
+        let state = self.0.judgment.0.lock();
         let peer = state.peers.get(&node).filter(|(at, _)| millis(at.elapsed()) < REPORT_TTL_MS);
         let verdict = &state.verdict;
         let report = if node == self.0.node { Some(&verdict.own) } else { peer.map(|(_, it)| it) };
@@ -153,7 +149,7 @@ impl Cluster {
 
     fn judge(&self, history: &mut History, elapsed: Duration) {
         let (raft, members, own) = (&self.0.raft, self.known_nodes(), self.fitness_report());
-        let mut peers = self.judgment().peers.clone();
+        let mut peers = self.0.judgment.0.lock().peers.clone();
         peers.extend(self.0.health.survey.fitness_reports());
         peers.retain(|node, _| *node != self.0.node && members.contains_key(node));
         let aged =
@@ -184,7 +180,7 @@ impl Cluster {
             has_logins: self.0.has_logins,
             lacks_cpu: raft.scheduling_delay() >= INTERVAL_MAX / 2,
         };
-        let mut state = self.judgment();
+        let mut state = self.0.judgment.0.lock();
         let verdict = state.verdict.next(&evidence, &conditions);
         let (relays, isolation) = (verdict.relays.clone(), verdict.isolation);
         *state = State { verdict, peers };

@@ -37,10 +37,11 @@ mod readiness;
 mod restore;
 mod survey;
 
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use kontiki_base::Tasks;
+use kontiki_lock::Mutex;
 use kontiki_shards::boxed;
 use kontiki_state::catalog::NodeState;
 use kontiki_storage::id::{NodeId, ShardId};
@@ -105,21 +106,13 @@ impl Health {
 
     /// Marks this node as not ready, because it is rejoining its cluster and must catch up again.
     pub(crate) fn reset(&self) {
-        let mut checks = self.checks.lock().expect("nothing panics under this lock");
+        let mut checks = self.checks.lock();
         checks.readiness = Readiness::new(Instant::now());
-        self.latest().ready = Err("the node is rejoining its cluster".to_owned());
+        self.latest.lock().ready = Err("the node is rejoining its cluster".to_owned());
     }
 
     fn issuers(&self) -> IssuerReport {
         self.issuers.get().map(|report| report()).unwrap_or_default()
-    }
-
-    fn shortages(&self) -> MutexGuard<'_, Shortages> {
-        self.shortages.lock().expect("nothing panics under this lock")
-    }
-
-    fn latest(&self) -> MutexGuard<'_, CheckResult> {
-        self.latest.lock().expect("nothing panics under this lock")
     }
 }
 
@@ -139,7 +132,7 @@ impl Cluster {
     /// Returns the cluster's state as of the last health check, about a second ago. It is cached,
     /// so frequent calls are cheap.
     pub fn latest(&self) -> Arc<ClusterDescription> {
-        Arc::clone(&self.0.health.latest().description)
+        Arc::clone(&self.0.health.latest.lock().description)
     }
 
     /// Polls all nodes and returns a current description of the cluster.
@@ -179,7 +172,7 @@ impl Cluster {
             return Err(REMOVED.to_owned());
         }
         if self.cluster_id().is_none() {
-            let reason = self.0.wait_reason.lock().expect("nothing panics under this lock").clone();
+            let reason = self.0.wait_reason.lock().clone();
             return Err(format!("this node has not joined a cluster yet: {reason}"));
         }
         if self.0.raft.shard(ShardId::CATALOG).is_some_and(|catalog| catalog.is_withdrawn()) {
@@ -188,7 +181,7 @@ impl Cluster {
         if let Some(Problem { text, advice, .. }) = self.upgrade_problem(0) {
             return Err(format!("{text}: {advice}"));
         }
-        self.0.health.latest().ready.clone()?;
+        self.0.health.latest.lock().ready.clone()?;
         if self.latest().is_halted(ShardId::CATALOG) {
             return Ok(());
         }
@@ -218,7 +211,7 @@ impl Cluster {
     /// The interval between health checks: shorter while the node is not ready.
     fn health_interval(&self) -> Duration {
         let check = self.0.options.check_interval();
-        if self.0.health.latest().ready.is_ok() { check } else { check / 8 }
+        if self.0.health.latest.lock().ready.is_ok() { check } else { check / 8 }
     }
 
     fn check_health(&self) -> Arc<ClusterDescription> {
@@ -237,7 +230,7 @@ impl Cluster {
         let is_current = self.0.shards.catalog.is_current();
         let health = &self.0.health;
         let (issuers, demotions) = (health.issuers(), self.demotions());
-        let mut checks = health.checks.lock().expect("nothing panics under this lock");
+        let mut checks = health.checks.lock();
         let CheckState { readiness, problem_log } = &mut *checks;
         let (description, ready) = self.with_catalog(|catalog| {
             let mut seen = describe(catalog, &view, &leaders, &clocks);
@@ -283,7 +276,7 @@ impl Cluster {
             seen.shards.sort_by_key(|shard| shard.shard);
             (Arc::new(seen), ready)
         });
-        *health.latest() = CheckResult { description: Arc::clone(&description), ready };
+        *health.latest.lock() = CheckResult { description: Arc::clone(&description), ready };
         description
     }
 }

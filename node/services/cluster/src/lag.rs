@@ -5,9 +5,9 @@
 //! a long outage on a slow link. So the age of the missing entries counts too.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
+use kontiki_lock::Mutex;
 use kontiki_raft::{Shard, Status};
 use kontiki_storage::id::{LogIndex, ReplicaId, ShardId};
 use tokio::time::Instant;
@@ -84,13 +84,9 @@ impl Samples {
 pub(crate) struct AppliedHistory(Mutex<BTreeMap<ShardId, Samples>>);
 
 impl AppliedHistory {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<ShardId, Samples>> {
-        self.0.lock().expect("nothing panics under this lock")
-    }
-
     /// Samples the applied index of those of the node's `shards` that it leads.
     pub(crate) fn sample(&self, shards: &[Shard]) {
-        let (now, mut history) = (Instant::now(), self.lock());
+        let (now, mut history) = (Instant::now(), self.0.lock());
         let mut before = std::mem::take(&mut *history);
         for shard in shards.iter().filter(|shard| shard.role().leads) {
             let mut samples = before.remove(&shard.id()).unwrap_or_default();
@@ -120,7 +116,8 @@ impl Cluster {
         // Entries in flight do not count, because commits wait for them in any case.
         let (missing, in_flight) = (shard.lag_bytes(matched), shard.lag_bytes(status.applied));
         let bytes = missing.map_or(u64::MAX, |all| all.saturating_sub(in_flight.unwrap_or(0)));
-        let age = self.0.applied.lock().get(&shard.id()).map(|it| it.age(Instant::now(), matched));
+        let age =
+            self.0.applied.0.lock().get(&shard.id()).map(|it| it.age(Instant::now(), matched));
         Lag { entries, bytes, age: age.unwrap_or(RECENT) }
     }
 

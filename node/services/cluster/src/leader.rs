@@ -125,14 +125,14 @@ impl Cluster {
     /// Runs a membership change of a Raft group in a new task, unless one is already running for
     /// that group.
     fn spawn_once(&self, shard: ShardId, change: impl Future<Output = ()> + Send + 'static) {
-        let fresh = self.0.busy.lock().expect("nothing panics under this lock").insert(shard);
+        let fresh = self.0.busy.lock().insert(shard);
         if !fresh {
             return;
         }
         let cluster = self.clone();
         self.0.shards.spawn("membership change", async move {
             change.await;
-            cluster.0.busy.lock().expect("nothing panics under this lock").remove(&shard);
+            cluster.0.busy.lock().remove(&shard);
         });
     }
 

@@ -47,11 +47,12 @@ mod suspended;
 mod upgrade;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use kontiki_lock::Mutex;
 use kontiki_raft::{Dialer, RaftNode};
 use kontiki_state::catalog::{Catalog, Command, DiskId, NodeSpec, Reply};
 use kontiki_storage::Engine;
@@ -344,12 +345,12 @@ impl Cluster {
 
     /// The id of the cluster, once the node belongs to one.
     pub fn cluster_id(&self) -> Option<String> {
-        self.lock_identity().membership.as_ref().map(|membership| membership.cluster_id.clone())
+        self.0.identity.lock().membership.as_ref().map(|membership| membership.cluster_id.clone())
     }
 
     /// The id of the node's data directory.
     pub fn disk(&self) -> DiskId {
-        self.lock_identity().disk
+        self.0.identity.lock().disk
     }
 
     /// Returns this node's description for the catalog, with the current id of its data directory.
@@ -367,11 +368,7 @@ impl Cluster {
     }
 
     fn identity(&self) -> Identity {
-        self.lock_identity().clone()
-    }
-
-    fn lock_identity(&self) -> MutexGuard<'_, Identity> {
-        self.0.identity.lock().expect("nothing panics under this lock")
+        self.0.identity.lock().clone()
     }
 
     async fn propose(&self, command: Command) -> Result<Reply, Error> {

@@ -108,10 +108,10 @@ impl Cluster {
         let known = self.identity().membership.map(|membership| membership.members);
         let others = known.into_iter().flatten().filter(|(node, _)| *node != self.0.node.0);
         let others = others.map(|(_, address)| address);
-        self.0.join.lock().expect("nothing panics under this lock").extend(others);
+        self.0.join.lock().extend(others);
         let identity = Identity::new(self.0.node, (self.0.random)());
         identity.store(self.0.engine.as_ref()).await.map_err(|error| internal(&error))?;
-        *self.lock_identity() = identity;
+        *self.0.identity.lock() = identity;
         self.0.member_state.send_replace(MemberState::Unknown);
         Ok(())
     }

@@ -264,7 +264,7 @@ impl Cluster {
                 && members().all(|member| member != here)
         });
         let was_member = own.voters.contains(&here) || own.learners.contains(&here);
-        let mut since = self.0.unlisted_since.lock().expect("nothing panics under this lock");
+        let mut since = self.0.unlisted_since.lock();
         if !is_unlisted || (was_member && has_successor) {
             *since = None;
             return is_unlisted;

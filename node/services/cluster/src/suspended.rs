@@ -6,10 +6,10 @@
 //! healthy.
 
 use std::collections::BTreeSet;
-use std::sync::MutexGuard;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use kontiki_lock::MutexGuard;
 use kontiki_proto::node::status_response::{self, shard::Role};
 use kontiki_proto::node::{StatusRequest, StatusResponse};
 use kontiki_raft::Suspension;
@@ -64,7 +64,7 @@ impl Cluster {
     }
 
     pub(super) fn resuming(&self) -> MutexGuard<'_, BTreeSet<ShardId>> {
-        self.0.resuming.lock().expect("nothing panics under this lock")
+        self.0.resuming.lock()
     }
 
     /// Asks the other nodes for the current state of their replicas. Cached reports could miss a

@@ -35,11 +35,7 @@ impl Cluster {
         while !catalog.is_at_floor() {
             if let Some(reason) = self.try_raise().await?.filter(|it| *it != logged) {
                 tracing::info!(reason, "waiting to raise the feature level");
-                self.0
-                    .wait_reason
-                    .lock()
-                    .expect("nothing panics under this lock")
-                    .clone_from(&reason);
+                self.0.wait_reason.lock().clone_from(&reason);
                 logged = reason;
             }
             let _ = tokio::time::timeout(self.0.options.check_interval(), versions.changed()).await;

@@ -1,9 +1,10 @@
 //! Selects events by stream and type.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use kontiki_base::{Code, Error, Kind};
+use parking_lot::Mutex;
 use regex::bytes::{Regex, RegexBuilder};
 
 use crate::event::{LOST_TYPE, is_system};
@@ -142,7 +143,7 @@ impl FilterCache {
 
     fn pattern(&self, text: &str) -> Result<Arc<Pattern>, regex::Error> {
         let older = {
-            let [recent, older] = &mut *self.lock();
+            let [recent, older] = &mut *self.0.lock();
             if let Some(pattern) = recent.get(text) {
                 return Ok(Arc::clone(pattern));
             }
@@ -152,16 +153,12 @@ impl FilterCache {
             Some(pattern) => pattern,
             None => Arc::new(Pattern::new(text)?),
         };
-        let [recent, older] = &mut *self.lock();
+        let [recent, older] = &mut *self.0.lock();
         recent.insert(text.to_owned(), Arc::clone(&pattern));
         if recent.len() >= CACHED_MAX / 2 {
             *older = std::mem::take(recent);
         }
         Ok(pattern)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Generations> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -256,7 +253,7 @@ mod tests {
         for number in 0..3 * CACHED_MAX {
             cache.pattern(&number.to_string()).unwrap();
             assert!(Arc::ptr_eq(&cache.pattern("used").unwrap(), &used));
-            assert!(cache.lock().iter().map(BTreeMap::len).sum::<usize>() <= CACHED_MAX);
+            assert!(cache.0.lock().iter().map(BTreeMap::len).sum::<usize>() <= CACHED_MAX);
         }
     }
 }

@@ -2,10 +2,10 @@
 //! change, the new copier meets the same obstacle and reports it again.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use kontiki_state::partition::PositionKey;
 use kontiki_storage::id::{PartitionId, SubscriptionId};
+use parking_lot::Mutex;
 use prometheus_client::metrics::gauge::Gauge;
 
 /// Maximum number of copiers on a node. An idle one needs about 1 KiB.
@@ -36,12 +36,8 @@ pub(crate) struct Statuses {
 }
 
 impl Statuses {
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn update(&self, change: impl FnOnce(&mut State)) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         change(&mut state);
         let paused = state.reasons.len() + state.assignment.omitted;
         self.paused.set(i64::try_from(paused).unwrap_or(i64::MAX));
@@ -61,7 +57,7 @@ impl Statuses {
 
     /// Returns the reason why a feed is paused in a partition; empty if it is not.
     pub(crate) fn reason(&self, key: PositionKey) -> String {
-        let state = self.lock();
+        let state = self.state.lock();
         if state.assignment.omitted_from.is_some_and(|first| key.subscription >= first) {
             return format!(
                 "the partition's leader has reached its limit of {COPIERS_MAX} partitions over all \
@@ -73,11 +69,11 @@ impl Statuses {
 
     /// Returns the number of feeds that read a partition.
     pub(crate) fn readers(&self, partition: PartitionId) -> u32 {
-        self.lock().assignment.readers.get(&partition).copied().unwrap_or(1)
+        self.state.lock().assignment.readers.get(&partition).copied().unwrap_or(1)
     }
 
     /// Returns the number of copiers that are paused and retry.
     pub(crate) fn retrying(&self) -> u32 {
-        u32::try_from(self.lock().reasons.len()).unwrap_or(u32::MAX)
+        u32::try_from(self.state.lock().reasons.len()).unwrap_or(u32::MAX)
     }
 }

@@ -3,10 +3,11 @@
 //! units instead of failing them.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use kontiki_base::{WriteSlot, WriteWindow};
 use kontiki_storage::id::NodeId;
+use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 
@@ -28,7 +29,7 @@ pub(crate) struct CopyWindows(Mutex<BTreeMap<Option<NodeId>, Arc<CopyWindow>>>);
 impl CopyWindows {
     /// Returns the window to a leader. The queues without a known leader have one of their own.
     pub(crate) fn to(&self, leader: Option<NodeId>) -> Arc<CopyWindow> {
-        let mut windows = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut windows = self.0.lock();
         Arc::clone(windows.entry(leader).or_insert_with(|| Arc::new(CopyWindow::new())))
     }
 }
@@ -70,10 +71,6 @@ impl CopyWindow {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, WriteWindow> {
-        self.writes.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Begins a pass. If the previous one `was_delayed`, waits for a place before it reads.
     pub(crate) async fn turns(&self, was_delayed: bool) -> Turns<'_> {
         let place = if was_delayed { self.places.acquire().await.ok() } else { None };
@@ -81,7 +78,7 @@ impl CopyWindow {
     }
 
     fn try_start(&self, bytes: usize) -> Option<Turn<'_>> {
-        let mut writes = self.lock();
+        let mut writes = self.writes.lock();
         let slot = Some(writes.is_open().then(|| writes.start(bytes))?);
         Some(Turn { window: self, started_at: Instant::now(), slot, _head_start: None })
     }
@@ -96,7 +93,7 @@ impl CopyWindow {
 impl<'a> Turns<'a> {
     /// Returns the size to which a unit should be cut now.
     pub(crate) fn room(&self) -> usize {
-        self.window.lock().room()
+        self.window.writes.lock().room()
     }
 
     /// Waits for the turn of a unit, which `is_whole` if it has all records of the pass. `None`:
@@ -132,7 +129,7 @@ impl Turn<'_> {
         if (is_committed || self.started_at.elapsed() >= UNIT_TIMEOUT / 2)
             && let Some(slot) = self.slot.take()
         {
-            self.window.lock().finish_unordered(slot);
+            self.window.writes.lock().finish_unordered(slot);
         }
     }
 }

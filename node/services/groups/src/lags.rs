@@ -7,7 +7,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use kontiki_base::Error;
@@ -18,6 +18,7 @@ use kontiki_raft::Shard;
 use kontiki_shards::is_ready_leader;
 use kontiki_state::group::read;
 use kontiki_storage::id::ShardId;
+use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use tokio::sync::Notify;
@@ -90,12 +91,6 @@ pub(crate) struct LagCache {
     pub(crate) refresh: Notify,
 }
 
-impl LagCache {
-    fn lock(&self) -> MutexGuard<'_, (LagsByGroup, usize)> {
-        self.exported.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 /// Recomputes the lag of groups periodically. Never returns.
 pub(crate) async fn run(groups: &Arc<Groups>) {
     let max = groups.node.options.groups.gauges_max;
@@ -117,7 +112,7 @@ pub(crate) async fn run(groups: &Arc<Groups>) {
         let Round { mut found, measured, .. } = round;
         let active = found.values().filter(|one| one.has_members).count();
         let mut interval = lag_interval(&groups.node, measured + active * GROUP_WEIGHT);
-        if fall_back(&mut found, &groups.lags.lock().0, interval) {
+        if fall_back(&mut found, &groups.lags.exported.lock().0, interval) {
             // The previous values could expire within another full interval.
             interval /= 2;
         }
@@ -125,7 +120,7 @@ pub(crate) async fn run(groups: &Arc<Groups>) {
         let exported = select(found, max);
         candidates = candidates.into_iter().take(max).chain(exported.keys().cloned()).collect();
         let omitted = groups.recent.count().saturating_sub(exported.len());
-        *groups.lags.lock() = (exported, omitted);
+        *groups.lags.exported.lock() = (exported, omitted);
         let pause = lag_pause(&groups.node, interval, started.elapsed());
         let _ = tokio::time::timeout(pause, groups.lags.refresh.notified()).await;
     }
@@ -240,7 +235,7 @@ impl LagCollector {
     /// Returns the name and lag of each exported group, and the number of omitted groups.
     fn samples(groups: &Groups) -> (Vec<(String, GroupLag)>, usize) {
         let node = &groups.node;
-        let (found, omitted) = groups.lags.lock().clone();
+        let (found, omitted) = groups.lags.exported.lock().clone();
         // Skip groups whose shard this node no longer leads: the new leader exports their lag.
         let is_led_here =
             |id: ShardId| node.raft.shard(id).is_some_and(|shard| is_ready_leader(&shard));

@@ -41,10 +41,11 @@ mod topics;
 mod transactional;
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use kontiki_base::options::bounds;
 use kontiki_base::{Error, Tasks};
+use kontiki_lock::Mutex;
 use kontiki_log::Log;
 use kontiki_shards::Node;
 use kontiki_state::catalog::Cluster;
@@ -73,7 +74,7 @@ pub struct Groups {
     metrics: Metrics,
     lags: LagCache,
     recent: RecentGroups,
-    topics: Mutex<TopicIndex>,
+    topics: parking_lot::Mutex<TopicIndex>,
 }
 
 impl Groups {
@@ -87,7 +88,7 @@ impl Groups {
             metrics: Metrics::default(),
             lags: LagCache::default(),
             recent: RecentGroups::new(node.options.groups.gauges_max),
-            topics: Mutex::default(),
+            topics: parking_lot::Mutex::default(),
         })
     }
 

@@ -7,10 +7,10 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use kontiki_state::group::{CommittedOffset, GroupSummary, TopicPartition};
 use kontiki_storage::id::ShardId;
+use parking_lot::Mutex;
 
 /// Index of the most recently used groups without members, per shard.
 #[derive(Debug)]
@@ -31,13 +31,9 @@ impl RecentGroups {
         Self { names_max, shards: Mutex::default() }
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<ShardId, ShardGroups>> {
-        self.shards.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Records that a group without members committed, or lost its last member, at `used_ms`.
     pub(crate) fn record_use(&self, shard: ShardId, name: &str, used_ms: i64) {
-        let mut shards = self.lock();
+        let mut shards = self.shards.lock();
         let names = &mut shards.entry(shard).or_default().used_ms;
         if let Some(known) = names.get_mut(name) {
             *known = used_ms.max(*known);
@@ -53,31 +49,31 @@ impl RecentGroups {
 
     /// Removes a group that has members again or was deleted.
     pub(crate) fn remove(&self, shard: ShardId, name: &str) {
-        if let Some(groups) = self.lock().get_mut(&shard) {
+        if let Some(groups) = self.shards.lock().get_mut(&shard) {
             groups.used_ms.remove(name);
         }
     }
 
     /// Updates the number of groups in a shard.
     pub(crate) fn update_count(&self, shard: ShardId, update: impl FnOnce(usize) -> usize) {
-        let mut shards = self.lock();
+        let mut shards = self.shards.lock();
         let groups = shards.entry(shard).or_default();
         groups.count = update(groups.count);
     }
 
     /// Removes the shards that this node no longer leads.
     pub(crate) fn retain(&self, is_led: impl Fn(ShardId) -> bool) {
-        self.lock().retain(|shard, _| is_led(*shard));
+        self.shards.lock().retain(|shard, _| is_led(*shard));
     }
 
     /// Returns the total number of groups, with or without members.
     pub(crate) fn count(&self) -> usize {
-        self.lock().values().map(|groups| groups.count).sum()
+        self.shards.lock().values().map(|groups| groups.count).sum()
     }
 
     /// Returns the most recently used groups across all shards.
     pub(crate) fn latest(&self) -> Vec<(ShardId, String)> {
-        let shards = self.lock();
+        let shards = self.shards.lock();
         let all = shards.iter().flat_map(|(shard, groups)| {
             groups.used_ms.iter().map(move |(name, ms)| (Reverse(*ms), *shard, name))
         });
@@ -105,7 +101,7 @@ mod tests {
         }
         let expected = [(ShardId(1), "crashed".to_owned()), (ShardId(2), "old-9999".to_owned())];
         assert_eq!(recent.latest(), expected);
-        assert!(recent.lock().values().all(|groups| groups.used_ms.len() == 2));
+        assert!(recent.shards.lock().values().all(|groups| groups.used_ms.len() == 2));
         recent.retain(|shard| shard == ShardId(1));
         recent.remove(ShardId(1), "crashed");
         assert_eq!(recent.latest(), [(ShardId(1), "old-9998".to_owned())]);

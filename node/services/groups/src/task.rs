@@ -138,7 +138,7 @@ impl Groups {
     /// in the current Raft term.
     fn task_sender(self: &Arc<Self>, shard: &Shard, group: &str) -> mpsc::Sender<QueuedRequest> {
         let term = shard.role().term;
-        let mut tasks = self.tasks.lock().expect("the lock is not poisoned");
+        let mut tasks = self.tasks.lock();
         let key = (shard.id(), group.to_owned());
         if let Some(known) = tasks.get(&key)
             && known.term == term
@@ -179,7 +179,7 @@ impl Groups {
         };
         // Unregister before closing the channel. In the other order, a new task could register for
         // the group in between and be unregistered by mistake.
-        let mut tasks = self.tasks.lock().expect("the lock is not poisoned");
+        let mut tasks = self.tasks.lock();
         if tasks.get(&key).is_some_and(|known| known.term == term) {
             tasks.remove(&key);
         }
@@ -204,12 +204,12 @@ impl Groups {
     /// Returns the groups with a running task, in no particular order. This includes every group
     /// with members.
     pub(crate) fn active_groups(&self) -> Vec<(ShardId, String)> {
-        self.tasks.lock().expect("the lock is not poisoned").keys().cloned().collect()
+        self.tasks.lock().keys().cloned().collect()
     }
 
     /// Returns the number of running group tasks.
     pub(crate) fn active_count(&self) -> usize {
-        self.tasks.lock().expect("the lock is not poisoned").len()
+        self.tasks.lock().len()
     }
 }
 

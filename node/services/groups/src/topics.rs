@@ -1,7 +1,7 @@
 //! Provides coordinators with topic metadata from the catalog.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use kontiki_access::readable_topics;
 use kontiki_base::NameFilter;
@@ -10,6 +10,7 @@ use kontiki_shards::CatalogCopy;
 use kontiki_state::catalog::access::Access;
 use kontiki_state::catalog::{Catalog, CatalogVersion, Topic};
 use kontiki_storage::id::TopicId;
+use parking_lot::{Mutex, MutexGuard};
 use regex::RegexBuilder;
 
 use crate::coordinator::{Pattern, PatternSyntax, Topics};
@@ -69,7 +70,7 @@ impl TopicIndex {
 
 impl CatalogTopics<'_> {
     fn current(&self) -> MutexGuard<'_, TopicIndex> {
-        let mut index = self.index.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut index = self.index.lock();
         self.catalog.read(|catalog| index.update(catalog));
         index
     }

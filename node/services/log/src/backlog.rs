@@ -7,7 +7,6 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use kontiki_raft::Shard;
@@ -18,6 +17,7 @@ use kontiki_state::partition::events::read::EventIndex;
 use kontiki_state::partition::read::{self, Batch, BatchReadPlan, FetchLimit};
 use kontiki_storage::id::{Offset, PartitionId};
 use kontiki_storage::key::index::IndexKeys;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::isolation::{BatchKind, Outcomes};
@@ -68,17 +68,13 @@ struct LogVersion {
 pub(crate) struct PageCache(Mutex<BTreeMap<(LogVersion, Offset), Page>>);
 
 impl PageCache {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<(LogVersion, Offset), Page>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns the first page that begins in `from..to`, and its first offset.
     fn first_in(&self, log: LogVersion, from: Offset, to: Offset) -> Option<(Offset, Page)> {
-        self.lock().range((log, from)..(log, to)).next().map(|((_, start), page)| (*start, *page))
+        self.0.lock().range((log, from)..(log, to)).next().map(|((_, start), page)| (*start, *page))
     }
 
     fn insert(&self, log: LogVersion, from: Offset, page: Page) {
-        let mut pages = self.lock();
+        let mut pages = self.0.lock();
         if pages.len() >= CACHED_PAGES_MAX {
             pages.clear();
         }

@@ -32,10 +32,11 @@ pub mod subscriptions;
 mod traffic;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_base::Tasks;
+use kontiki_lock::Mutex;
 use kontiki_proto::node::subscriptions_response;
 use kontiki_shards::Node;
 use kontiki_shards::batcher::Batcher;

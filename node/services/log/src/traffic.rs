@@ -7,13 +7,14 @@
 use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use kontiki_base::object_metrics::{Exported, encode_omitted, top};
 use kontiki_records::BatchHeader;
 use kontiki_shards::Node;
+use parking_lot::RwLock;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 
@@ -71,16 +72,16 @@ impl Traffic {
     }
 
     fn counters(&self, topic: &str) -> Arc<TopicCounters> {
-        let known = self.0.read().unwrap_or_else(PoisonError::into_inner).get(topic).cloned();
+        let known = self.0.read().get(topic).cloned();
         known.unwrap_or_else(|| {
-            let mut all = self.0.write().unwrap_or_else(PoisonError::into_inner);
+            let mut all = self.0.write();
             Arc::clone(all.entry(topic.into()).or_default())
         })
     }
 
     /// Returns the totals of every topic with traffic.
     pub(crate) fn all(&self) -> Vec<(Arc<str>, TopicTraffic)> {
-        let all = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let all = self.0.read();
         all.iter().map(|(topic, counts)| (Arc::clone(topic), counts.totals())).collect()
     }
 
@@ -90,7 +91,7 @@ impl Traffic {
         loop {
             tokio::time::sleep(Duration::from_millis(node.options.timers.expiry_check_ms)).await;
             node.catalog.read(|catalog| {
-                let mut all = self.0.write().unwrap_or_else(PoisonError::into_inner);
+                let mut all = self.0.write();
                 all.retain(|topic, _| catalog.topic_named(topic).is_some());
             });
         }
@@ -103,7 +104,7 @@ impl Traffic {
         exists: impl Fn(&str) -> bool,
     ) -> Vec<(Arc<str>, Arc<TopicCounters>)> {
         let all = {
-            let mut all = self.0.write().unwrap_or_else(PoisonError::into_inner);
+            let mut all = self.0.write();
             all.retain(|topic, _| exists(topic));
             all.values().for_each(|counts| counts.update_activity());
             all.clone()
@@ -174,7 +175,7 @@ impl Collector for TrafficCollector {
         let (exported, omitted) = self.node.catalog.read(|catalog| {
             let mut exported =
                 self.traffic.busiest(most, |topic| catalog.topic_named(topic).is_some());
-            let used = self.traffic.0.read().unwrap_or_else(PoisonError::into_inner).len();
+            let used = self.traffic.0.read().len();
             let omitted = used.saturating_sub(exported.len());
             // Prometheus sees no increase in a series that begins with its first records.
             let busy: HashSet<Arc<str>> =

@@ -1,13 +1,14 @@
 //! Runs an indexer for each partition with lookups that this node leads.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_base::Tasks;
 use kontiki_raft::Shard;
 use kontiki_shards::{LedPartitions, Node};
 use kontiki_storage::id::{PartitionId, ShardId};
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::task::AbortHandle;
 
@@ -23,6 +24,7 @@ pub(crate) struct Indexers {
     node: Arc<Node>,
     metrics: Metrics,
     permits: Arc<Permits>,
+    /// An indexer's panic is resumed under this lock, and leaves the state valid.
     running: Mutex<Running>,
 }
 
@@ -48,7 +50,7 @@ impl Indexers {
 
     /// Starts a partition's indexer, unless it is running.
     pub(crate) fn ensure(&self, shard: &Shard, partition: PartitionId) {
-        let (mut running, key) = (self.running(), (shard.id(), partition));
+        let (mut running, key) = (self.running.lock(), (shard.id(), partition));
         if running.by_partition.get(&key).is_none_or(AbortHandle::is_finished) {
             let indexer = Indexer::new(&self.node, shard, partition, &self.metrics);
             let task =
@@ -75,14 +77,9 @@ impl Indexers {
 
     /// Returns the number of remaining indexers.
     fn remove_finished(&self) -> usize {
-        let mut running = self.running();
+        let mut running = self.running.lock();
         running.by_partition.retain(|_, task| !task.is_finished());
         running.tasks.take_finished();
         running.by_partition.len()
-    }
-
-    fn running(&self) -> MutexGuard<'_, Running> {
-        // An indexer's panic is resumed under this lock, and leaves the state valid.
-        self.running.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -26,7 +26,7 @@ mod sampler;
 mod shares;
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use kontiki_access::Kind;
 use kontiki_base::NameFilter;
@@ -347,8 +347,7 @@ impl Activity {
             });
             all.collect()
         });
-        let mut progress =
-            monitoring.sampler.progress.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut progress = monitoring.sampler.progress.lock();
         for one in &mut activity.subscriptions {
             one.delay = progress.observe_subscription(one, now.at);
         }

@@ -2,7 +2,9 @@
 
 use std::borrow::Borrow;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use kontiki_lock::Mutex;
 
 /// The least size that an entry counts. It bounds the number of entries, which an eviction scans.
 const ENTRY_BYTES_MIN: usize = 4 << 10;
@@ -11,7 +13,7 @@ pub(crate) struct Cache<K, V> {
     bytes_max: usize,
     state: Mutex<State<K, V>>,
     /// Held while a value is built. Hits do not wait for it.
-    loading: Mutex<()>,
+    loading: parking_lot::Mutex<()>,
 }
 
 struct State<K, V> {
@@ -29,18 +31,14 @@ struct Entry<V> {
 impl<K: Ord + Clone, V> Cache<K, V> {
     pub(crate) fn new(bytes_max: usize) -> Self {
         let state = State { entries: BTreeMap::new(), bytes: 0, uses: 0 };
-        Self { bytes_max, state: Mutex::new(state), loading: Mutex::new(()) }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State<K, V>> {
-        self.state.lock().expect("nothing panics under this lock")
+        Self { bytes_max, state: Mutex::new(state), loading: parking_lot::Mutex::new(()) }
     }
 
     pub(crate) fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<Arc<V>>
     where
         K: Borrow<Q>,
     {
-        let state = &mut *self.lock();
+        let state = &mut *self.state.lock();
         let entry = state.entries.get_mut(key)?;
         state.uses += 1;
         entry.last_use = state.uses;
@@ -55,7 +53,7 @@ impl<K: Ord + Clone, V> Cache<K, V> {
         is_current: impl FnOnce(&V) -> bool,
         build: impl FnOnce() -> Result<(V, usize), E>,
     ) -> Result<Arc<V>, E> {
-        let _loading = self.loading.lock().unwrap_or_else(PoisonError::into_inner);
+        let _loading = self.loading.lock();
         if let Some(cached) = self.get(&key).filter(|value| is_current(value)) {
             return Ok(cached);
         }
@@ -66,7 +64,7 @@ impl<K: Ord + Clone, V> Cache<K, V> {
     /// itself evicts all others.
     pub(crate) fn insert(&self, key: K, value: V, bytes: usize) -> Arc<V> {
         let (value, bytes) = (Arc::new(value), bytes.max(ENTRY_BYTES_MIN));
-        let state = &mut *self.lock();
+        let state = &mut *self.state.lock();
         state.remove(&key);
         while state.bytes + bytes > self.bytes_max {
             let oldest = state.entries.iter().min_by_key(|(_, entry)| entry.last_use);
@@ -95,8 +93,9 @@ mod tests {
     #[test]
     fn the_least_recently_used_entries_make_room() {
         let cache: Cache<u8, char> = Cache::new(3 * ENTRY_BYTES_MIN);
-        let contents =
-            || -> String { cache.lock().entries.values().map(|entry| *entry.value).collect() };
+        let contents = || -> String {
+            cache.state.lock().entries.values().map(|entry| *entry.value).collect()
+        };
         for (key, value) in [(1, 'a'), (2, 'b'), (3, 'c'), (3, 'C')] {
             cache.insert(key, value, 1);
         }
@@ -117,7 +116,7 @@ mod tests {
             assert_eq!(cache.get(&1_u8), None);
             barrier.wait();
             let build = || {
-                assert!(cache.loading.try_lock().is_err() && cache.get(&1_u8).is_none());
+                assert!(cache.loading.try_lock().is_none() && cache.get(&1_u8).is_none());
                 Ok::<_, ()>((value, 1))
             };
             cache.load(1, |_| true, build).unwrap();

@@ -5,9 +5,10 @@
 //! that timeout. An outage or a restore from an old backup therefore discards no messages.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
+use kontiki_lock::Mutex;
 use kontiki_raft::Shard;
 use kontiki_shards::Node;
 use kontiki_shards::leader_read::ReadContext;
@@ -72,12 +73,12 @@ pub(crate) struct Drains {
 impl Drains {
     /// Stops tracking the deleted queues of every shard for which `keep` returns false.
     pub(crate) fn retain(&self, keep: impl Fn(&ShardId) -> bool) {
-        self.lock().retain(|(shard, _), _| keep(shard));
+        self.progress.lock().retain(|(shard, _), _| keep(shard));
     }
 
     /// Whether a deleted queue still had messages to move to other queues when it was last checked.
     pub(crate) fn is_tracked(&self, shard: ShardId, queue: PartitionId) -> bool {
-        self.lock().contains_key(&(shard, queue))
+        self.progress.lock().contains_key(&(shard, queue))
     }
 
     /// Returns a shard's deleted queues that are still moving messages to other queues. If the
@@ -93,7 +94,7 @@ impl Drains {
         term: u64,
     ) -> Vec<PartitionId> {
         let queues = (replica.id(), PartitionId(0))..=(replica.id(), PartitionId(u64::MAX));
-        if self.lock().range(queues.clone()).next().is_none() {
+        if self.progress.lock().range(queues.clone()).next().is_none() {
             return Vec::new();
         }
         let started = Instant::now();
@@ -101,13 +102,13 @@ impl Drains {
         let reading = ReadContext { node, replica, deadline, started };
         if reading.confirm_term(term).await.is_err() {
             let now = Instant::now();
-            self.lock().range_mut(queues).for_each(|(_, progress)| progress.at = now);
+            self.progress.lock().range_mut(queues).for_each(|(_, progress)| progress.at = now);
             return Vec::new();
         }
         // Added shards do not count: a smaller share would discard messages of the existing ones.
         let shards = node.catalog.read(|it| it.cluster().map_or(1, Cluster::hashed_shards));
         let share = (node.options.timers.drain_queues_max / shards.max(1)).max(1);
-        let mut all = self.lock();
+        let mut all = self.progress.lock();
         let of_shard = all.range_mut(queues);
         let mut waiting: Vec<_> = of_shard.map(|((_, queue), it)| (*queue, it)).collect();
         waiting.sort_unstable_by_key(|(queue, progress)| (progress.at, *queue));
@@ -135,7 +136,7 @@ impl Drains {
         let is_draining = partition.is_some_and(|state| state.draining_since_ms().is_some());
         let state = rows::queue(view.as_ref(), space, queue)?;
         let Some(state) = state.filter(|state| is_draining && state.moving() > 0) else {
-            self.lock().remove(&(shard.id(), queue));
+            self.progress.lock().remove(&(shard.id(), queue));
             return Ok(if is_purged { DrainStep::Done } else { DrainStep::Delete });
         };
         // A damaged batch keeps messages parked even after their target was created.
@@ -146,7 +147,7 @@ impl Drains {
         let moving = state.moving();
         let at = Instant::now();
         let now = Progress { moving, is_target_missing, at, is_excess: false };
-        let mut all = self.lock();
+        let mut all = self.progress.lock();
         let last = all.entry((shard.id(), queue)).or_insert(now);
         if (last.moving, last.is_target_missing) != (moving, is_target_missing) {
             *last = now;
@@ -174,7 +175,7 @@ impl Drains {
         let limit = node.options.timers.purge_rows;
         node.call_partitions_default(shard.id(), Command::DeletePartition { partition, limit })
             .await?;
-        self.lock().remove(&(shard.id(), partition));
+        self.progress.lock().remove(&(shard.id(), partition));
         self.discarded.inc_by(messages);
         tracing::warn!(
             queue = name.unwrap_or_default(),
@@ -184,9 +185,5 @@ impl Drains {
              more than broker.timers.drain_queues_max deleted queues were draining"
         );
         Ok(())
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<(ShardId, PartitionId), Progress>> {
-        self.progress.lock().expect("the lock is not poisoned")
     }
 }

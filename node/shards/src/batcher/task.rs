@@ -3,10 +3,11 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use futures_util::future::BoxFuture;
+use kontiki_lock::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::RecvError;
@@ -29,7 +30,7 @@ struct TaskState {
 impl WindowTask {
     /// Keeps the future for the first caller's next poll, or spawns it if it was detached.
     pub(super) fn put(&self, node: &Node, future: BoxFuture<'static, ()>) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         if state.is_detached {
             drop(state);
             spawn(node, future);
@@ -41,7 +42,7 @@ impl WindowTask {
     /// Makes the window independent of its first caller, which may never poll it again.
     pub(super) fn detach(&self, node: &Node) {
         let future = {
-            let mut state = self.lock();
+            let mut state = self.0.lock();
             state.is_detached = true;
             state.future.take()
         };
@@ -51,11 +52,7 @@ impl WindowTask {
     }
 
     fn take(&self) -> Option<BoxFuture<'static, ()>> {
-        self.lock().future.take()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, TaskState> {
-        self.0.lock().expect("nothing panics under this lock")
+        self.0.lock().future.take()
     }
 }
 

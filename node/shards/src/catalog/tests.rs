@@ -1,7 +1,6 @@
 //! Tests of a node's copy of the catalog: replica rebuilds, feature levels and lease expiry.
 
 use std::collections::BTreeSet;
-use std::sync::Mutex;
 
 use kontiki_raft::{Machine, MachineFactory as _, Shard, Stamp};
 use kontiki_state::catalog::{
@@ -13,6 +12,7 @@ use kontiki_state::shard;
 use kontiki_storage::id::{LogIndex, NodeId};
 use kontiki_storage::memory::{Disk, MemoryEngine};
 use kontiki_storage::{Engine, WriteBatch};
+use parking_lot::Mutex;
 
 use super::*;
 use crate::hub::ChangeHub;
@@ -27,7 +27,7 @@ impl QueueEvents for RecordedExchanges {
 
     fn routes_loaded(&self, routes: &Routes) {
         let names = routes.exchanges().map(|exchange| exchange.name.clone());
-        *self.0.lock().unwrap() = names.collect();
+        *self.0.lock() = names.collect();
     }
 
     fn routes_changed(&self, changes: Vec<RoutingChange>) {
@@ -35,7 +35,7 @@ impl QueueEvents for RecordedExchanges {
             let RoutingChange::ExchangeCreated(exchange) = change else {
                 panic!("the test only creates exchanges")
             };
-            self.0.lock().unwrap().push(exchange.name.clone());
+            self.0.lock().push(exchange.name.clone());
         }
     }
 
@@ -151,7 +151,7 @@ fn the_previous_state_is_served_while_a_replica_is_rebuilt() {
     };
     let exchanges = || {
         let known = catalog.read(|catalog| catalog.routes().exchanges_count());
-        (known, recorded.0.lock().unwrap().clone())
+        (known, recorded.0.lock().clone())
     };
     let [init, a, b] = commands();
     let mut first = Replica::start(&machines);

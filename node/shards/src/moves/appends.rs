@@ -7,11 +7,12 @@
 //! Memory: 24 bytes per append in flight. The caller's write budget covers the batches.
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_base::{Error, spawn_for_request, task_output};
+use kontiki_lock::{Mutex, MutexGuard};
 use kontiki_state::Rejection;
 use kontiki_state::mutant::{self, Mutant};
 use kontiki_state::partition::{Append, Command};
@@ -93,7 +94,7 @@ struct Route {
 impl AppendOrder {
     fn stripe(&self, partition: PartitionId) -> MutexGuard<'_, Stripe> {
         let stripe = &self.stripes[(partition.0 % STRIPES as u64) as usize];
-        stripe.lock().expect("nothing panics under this lock")
+        stripe.lock()
     }
 }
 

@@ -2,10 +2,11 @@
 //! end of a move does not depend on the partition's size.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
+use kontiki_lock::Mutex;
 use kontiki_storage::batch::Op;
 use kontiki_storage::engine::KeyRange;
 use kontiki_storage::id::{PartitionId, ShardId};
@@ -52,7 +53,7 @@ struct State {
 
 impl ChangeTrackers {
     pub(crate) fn of(&self, shard: ShardId) -> Arc<ChangeTracker> {
-        Arc::clone(self.0.lock().expect("nothing panics under this lock").entry(shard).or_default())
+        Arc::clone(self.0.lock().entry(shard).or_default())
     }
 }
 
@@ -73,16 +74,12 @@ impl ChangedKeys {
 }
 
 impl ChangeTracker {
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("nothing panics under this lock")
-    }
-
     /// Records the operations of an applied command.
     pub(crate) fn applied(&self, ops: &[Op]) {
         if !self.is_active.load(Ordering::Acquire) {
             return;
         }
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let Some(partition) = state.partition else { return };
         for op in ops {
             match op {
@@ -105,7 +102,7 @@ impl ChangeTracker {
     /// Records that all applied commands are visible in storage.
     pub(crate) fn written(&self) {
         if self.is_active.load(Ordering::Acquire) {
-            self.lock().publish();
+            self.state.lock().publish();
         }
     }
 }
@@ -133,7 +130,7 @@ impl Node {
     #[must_use]
     pub fn track_changes(&self, shard: ShardId, partition: PartitionId) -> Tracking {
         let tracker = self.trackers.of(shard);
-        let mut state = tracker.lock();
+        let mut state = tracker.state.lock();
         let generation = state.generation + 1;
         *state = State { generation, partition: Some(partition), ..State::default() };
         tracker.is_active.store(true, Ordering::Release);
@@ -145,13 +142,13 @@ impl Node {
 impl Tracking {
     /// Returns the memory that the collected keys use.
     pub fn bytes(&self) -> usize {
-        self.tracker.lock().written.bytes
+        self.tracker.state.lock().written.bytes
     }
 
     /// Takes the changes that are visible in storage; `None` if some were not tracked. `is_sealed`
     /// states that all changes are.
     pub fn take(&self, is_sealed: bool) -> Option<ChangedKeys> {
-        let mut state = self.tracker.lock();
+        let mut state = self.tracker.state.lock();
         if is_sealed {
             state.publish();
         }
@@ -162,7 +159,7 @@ impl Tracking {
 
 impl Drop for Tracking {
     fn drop(&mut self) {
-        let mut state = self.tracker.lock();
+        let mut state = self.tracker.state.lock();
         if state.generation == self.generation {
             *state = State { generation: self.generation, ..State::default() };
             self.tracker.is_active.store(false, Ordering::Release);

@@ -29,7 +29,7 @@ fn take(outbox: &Outbox) -> Option<ConsumeResponse> {
 /// Returns an outbox with a window that has sent nothing.
 fn unused_outbox() -> Arc<Outbox> {
     let outbox = outbox();
-    outbox.lock().has_window = true;
+    outbox.state.lock().has_window = true;
     outbox
 }
 
@@ -72,7 +72,7 @@ impl Link {
         let (turn, leased_at) = (flow.wait_for_turn(bytes, never).await.unwrap(), Instant::now());
         sleep(Duration::from_millis(20)).await;
         let id = {
-            let mut last_id = self.last_id.lock().unwrap();
+            let mut last_id = self.last_id.lock();
             *last_id += 1;
             *last_id
         };
@@ -89,7 +89,7 @@ impl Link {
         tokio::spawn(async move {
             loop {
                 let leased = link.read(key, bytes).await;
-                let mut totals = shared.lock().unwrap();
+                let mut totals = shared.lock();
                 *totals = (totals.0 + bytes, totals.1.max(leased));
             }
         });
@@ -118,7 +118,7 @@ async fn a_full_link_is_used_and_delays_an_idle_queue_little() {
             link.read(1_000, 200).await;
             assert!(asked_at.elapsed() < Duration::from_secs(2), "{case:?}");
         }
-        let totals = Vec::from_iter(readers.iter().map(|it| *it.lock().unwrap()));
+        let totals = Vec::from_iter(readers.iter().map(|it| *it.lock()));
         let received: u64 = totals.iter().map(|(bytes, _)| bytes).sum();
         let share = received as f64 / (rate * started.elapsed().as_secs_f64());
         assert!(share > 0.75, "{case:?}: {share}");
@@ -134,7 +134,7 @@ async fn queues_share_a_link_by_bytes_whatever_their_readers_and_sizes() {
     let queues = [(1, 100, 50_000), (2, 20, 500_000), (3, 200, 5_000)]
         .map(|(key, count, bytes)| Vec::from_iter((0..count).map(|_| link.drain(key, bytes))));
     sleep(Duration::from_secs(10)).await;
-    let received = queues.map(|all| all.iter().map(|it| it.lock().unwrap().0).sum::<u64>());
+    let received = queues.map(|all| all.iter().map(|it| it.lock().0).sum::<u64>());
     let (least, most) = (received.iter().min().unwrap(), received.iter().max().unwrap());
     assert!(least * 5 > most * 4, "{received:?}");
 }
@@ -159,7 +159,7 @@ async fn fragments_of_a_large_response_alternate_with_other_reads_but_not_with_i
     }
     assert_eq!(ended, [(2, true), (1, false), (1, true)]);
     assert_eq!(ReadResponse::decode(Bytes::from(joined)).unwrap(), large);
-    assert!(outbox.lock().reads.is_empty());
+    assert!(outbox.state.lock().reads.is_empty());
 }
 
 #[tokio::test(start_paused = true)]

@@ -5,11 +5,12 @@
 //! further reads once `broker.route.forward_reads_max` are in flight.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 
 use kontiki_base::Error;
 use kontiki_base::options::RouteOptions;
+use kontiki_lock::Mutex;
 use kontiki_raft::Dialer;
 use kontiki_storage::id::NodeId;
 use prometheus_client::metrics::counter::Counter;
@@ -98,7 +99,7 @@ impl Connections {
         address: &str,
         traffic: Traffic,
     ) -> Result<Reservation, Error> {
-        let mut pools = self.pools.lock().expect("nothing panics under this lock");
+        let mut pools = self.pools.lock();
         let (in_flight, limit) =
             (&self.in_flight[traffic as usize], self.options.forward_reads_max);
         if usize::try_from(in_flight.get()).is_ok_and(|count| count >= limit) {
@@ -131,7 +132,7 @@ impl Connections {
     /// Returns the connection to `node` for forwarded client calls that are neither reads nor Raft
     /// proposals.
     pub(super) fn shared(&self, node: NodeId, address: &str) -> Arc<Connection> {
-        let mut shared = self.shared.lock().expect("nothing panics under this lock");
+        let mut shared = self.shared.lock();
         let connection = shared.entry(node).or_insert_with(|| self.open(address));
         if !connection.reaches(address) {
             *connection = self.open(address);

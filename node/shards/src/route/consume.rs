@@ -3,11 +3,12 @@
 //! [standing receive](crate::standing) waits to be sent, so a slow link builds up no backlog.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use futures_util::task::AtomicWaker;
+use kontiki_lock::Mutex;
 use kontiki_proto::node::peer_client::PeerClient;
 use kontiki_proto::node::{ConsumeRequest, ConsumeResponse, Credit, ReadRequest, ReadResponse};
 use kontiki_raft::PeerChannel;
@@ -27,8 +28,8 @@ impl Router {
     /// for the link. While that continues, a read that is late probably waits for the link too.
     pub fn last_delayed_response(&self, shard: ShardId) -> Option<Instant> {
         let leader = self.leader(shard)?;
-        let streams = self.0.consume_streams.0.lock().expect("nothing panics under this lock");
-        streams.get(&leader).and_then(|stream| stream.lock().delayed_at)
+        let streams = self.0.consume_streams.0.lock();
+        streams.get(&leader).and_then(|stream| stream.state.lock().delayed_at)
     }
 }
 
@@ -45,15 +46,16 @@ impl ConsumeStreams {
         client: PeerClient<PeerChannel>,
         Inner { raft, supervisor, .. }: &Inner,
     ) -> Arc<ConsumeStream> {
-        let mut streams = self.0.lock().expect("nothing panics under this lock");
+        let mut streams = self.0.lock();
         if let Some(known) = streams.get(&node) {
-            if known.connection.reaches(&connection.address) && known.lock().failure.is_none() {
+            if known.connection.reaches(&connection.address) && known.state.lock().failure.is_none()
+            {
                 return Arc::clone(known);
             }
             // When a relay ends, its connection still works, and closing it would lose responses.
             let is_lost = raft.since_link_lost(node).is_some_and(|it| it < known.created.elapsed());
-            known.lock().is_retired = true;
-            if is_lost || known.lock().reads.is_empty() {
+            known.state.lock().is_retired = true;
+            if is_lost || known.state.lock().reads.is_empty() {
                 known.close(Status::unavailable("the node has another address"));
             }
         }
@@ -103,7 +105,7 @@ impl RemoteReceive {
     /// Sends a new credit, unless the receive has ended.
     pub(crate) fn grant(&self, credit: Credit) {
         let Some(stream) = self.stream.upgrade() else { return };
-        let (id, mut state) = (self.id, stream.lock());
+        let (id, mut state) = (self.id, stream.state.lock());
         if state.reads.contains_key(&id) {
             let request = || ConsumeRequest { id, ..Default::default() };
             state.unsent.entry(id).or_insert_with(request).credit = Some(credit);
@@ -122,7 +124,7 @@ struct CancelGuard<'a> {
 
 impl Drop for CancelGuard<'_> {
     fn drop(&mut self) {
-        let mut state = self.stream.lock();
+        let mut state = self.stream.state.lock();
         let is_pending = state.reads.remove(&self.id).is_some();
         let is_unused = state.is_retired && state.reads.is_empty();
         drop(state);
@@ -138,10 +140,6 @@ impl Drop for CancelGuard<'_> {
 }
 
 impl ConsumeStream {
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("nothing panics under this lock")
-    }
-
     /// Runs a read, and returns its result. With `deliveries`, it is a standing receive.
     pub(super) async fn read(
         self: &Arc<Self>,
@@ -150,7 +148,7 @@ impl ConsumeStream {
     ) -> Result<ReadResponse, Status> {
         let (responder, result) = oneshot::channel();
         let id = {
-            let mut state = self.lock();
+            let mut state = self.state.lock();
             state.failure.clone().map_or(Ok(()), Err)?;
             state.last_id += 1;
             let (id, credit) = (state.last_id, deliveries.as_mut().map(DeliverySender::credit));
@@ -165,11 +163,11 @@ impl ConsumeStream {
         }
         self.sender.wake();
         let dropped = || Status::aborted("a delivery was dropped");
-        result.await.map_err(|_| self.lock().failure.clone().unwrap_or_else(dropped))
+        result.await.map_err(|_| self.state.lock().failure.clone().unwrap_or_else(dropped))
     }
 
     fn cancel(&self, id: u64) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         // The leader need not learn of a read that is canceled before it was sent.
         if state.unsent.remove(&id).is_none_or(|unsent| unsent.read.is_none()) {
             state.unsent.insert(id, ConsumeRequest { id, ..Default::default() });
@@ -179,7 +177,7 @@ impl ConsumeStream {
     }
 
     fn close(&self, status: Status) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.failure.get_or_insert(status);
         state.reads.clear();
         drop(state);
@@ -202,7 +200,7 @@ impl ConsumeStream {
 
     fn poll_request(&self, context: &Context<'_>) -> Poll<Option<ConsumeRequest>> {
         self.sender.register(context.waker());
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if state.failure.is_some() {
             return Poll::Ready(None);
         }
@@ -211,7 +209,7 @@ impl ConsumeStream {
 
     fn forward(&self, response: ConsumeResponse) -> Result<(), Status> {
         let ConsumeResponse { id, read, is_last, fragment, remaining_bytes, is_delayed } = response;
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if id == RECEIPT_ID {
             // Its id puts it ahead of all other requests.
             state.unsent.entry(RECEIPT_ID).or_default().receipts += 1;

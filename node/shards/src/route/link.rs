@@ -5,13 +5,14 @@
 //! link, the backlog can therefore still be canceled, or sent to another leader.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures_util::task::AtomicWaker;
 use kontiki_base::Budget;
+use kontiki_lock::Mutex;
 use kontiki_proto::node::{ProposeRequest, ProposeResponse, propose_request};
 use kontiki_raft::CommitTime;
 use kontiki_raft::batching::wake_after_batch;
@@ -83,7 +84,7 @@ impl Link {
     /// Starts to open a stream. Returns `None` if the node's address is unknown.
     pub(super) fn open(router: &Router, pipeline: &Arc<Pipeline>, node: NodeId) -> Option<Self> {
         let (address, options) = (router.peer_address(node)?, &router.0.options);
-        let mut peers = router.0.peers.0.lock().expect("nothing panics under this lock");
+        let mut peers = router.0.peers.0.lock();
         let Peer { requests, bytes, connections } = peers.entry(node).or_insert_with(|| Peer {
             requests: Budget::new(options.forward_requests_max),
             bytes: Budget::new(options.forward_bytes_max),

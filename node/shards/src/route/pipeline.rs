@@ -5,12 +5,13 @@
 //! only how long it waits for a response, never the order.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_base::Error;
+use kontiki_lock::{Mutex, MutexGuard};
 use kontiki_proto::node::ProposeRequest;
 use kontiki_raft::{CommitTime, Expiry, Sequence, Shard, Timing};
 use kontiki_state::partition;
@@ -99,7 +100,7 @@ impl Pipeline {
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("nothing panics under this lock")
+        self.state.lock()
     }
 
     /// Changes the window, and wakes the task if that gives it work.

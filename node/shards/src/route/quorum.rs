@@ -6,10 +6,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use kontiki_base::{Error, QuorumShortfall};
+use kontiki_lock::Mutex;
 use kontiki_state::catalog::{NodeState, Placement};
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
 use tokio::sync::watch;
@@ -75,7 +75,7 @@ impl Router {
     }
 
     fn check_quorums(&self) {
-        let (quorums, halted) = (&self.0.quorums, self.halted().clone());
+        let (quorums, halted) = (&self.0.quorums, self.0.quorums.halted.lock().clone());
         let mut lacking = self.0.catalog.read(|catalog| {
             let nodes = catalog.nodes().filter(|node| node.state != NodeState::Removed);
             let nodes = nodes.map(|node| node.spec.node);
@@ -113,7 +113,7 @@ impl Router {
         let Some(leader) = leader.filter(|leader| self.0.raft.reachable(*leader)) else {
             return false;
         };
-        let mut reported = self.0.quorums.reported.lock().expect("nothing panics under this lock");
+        let mut reported = self.0.quorums.reported.lock();
         reported.retain(|_, (_, at)| now.saturating_duration_since(*at) < REPORT_TTL);
         reported.get(&shard).is_none_or(|(by, _)| *by != leader)
     }
@@ -121,22 +121,18 @@ impl Router {
     /// Records that a shard's leader on another node has reported that it has no quorum.
     pub(super) fn record_no_quorum(&self, shard: ShardId, leader: NodeId) {
         let reported = (leader, Instant::now());
-        let mut all = self.0.quorums.reported.lock().expect("nothing panics under this lock");
+        let mut all = self.0.quorums.reported.lock();
         all.insert(shard, reported);
-    }
-
-    fn halted(&self) -> MutexGuard<'_, Halted> {
-        self.0.quorums.halted.lock().expect("nothing panics under this lock")
     }
 
     /// Sets the replicas of the cluster that have halted after a panic.
     pub fn set_halted(&self, replicas: impl Iterator<Item = (ShardId, ReplicaId)>) {
-        *self.halted() = replicas.collect();
+        *self.0.quorums.halted.lock() = replicas.collect();
     }
 
     /// Whether a replica is known to have halted.
     pub fn has_halted(&self, shard: ShardId, replica: ReplicaId) -> bool {
-        self.halted().contains(&(shard, replica))
+        self.0.quorums.halted.lock().contains(&(shard, replica))
     }
 
     pub(crate) fn set_isolated(&self, is_isolated: bool) {

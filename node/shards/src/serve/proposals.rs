@@ -69,7 +69,7 @@ impl Node {
         let node = Arc::clone(self);
         Box::pin(AssertUnwindSafe(responses).catch_unwind().map(move |response| {
             response.map_err(|panic| {
-                // The panic may have poisoned a shared lock, so it must stop the node.
+                // The stream serves many requests, so its panic stops the node.
                 node.spawn("forwarded proposals", async move { resume_unwind(panic) });
                 Status::internal("a proposal panicked")
             })

@@ -225,7 +225,7 @@ async fn connect(links: &Arc<Links>, link: &Link, route: Route<'_>) -> Option<St
     let outbox = Outbox::new(links.own, Arc::clone(&links.load));
     start.send(Arc::clone(&outbox)).ok()?;
     link.relay_address.send_replace(is_relayed.then(|| address.to_owned()));
-    *link.lock() = Some(Connection {
+    *link.connection.lock() = Some(Connection {
         control: sender,
         outbox: Arc::clone(&outbox),
         calls: BTreeMap::new(),
@@ -252,7 +252,7 @@ async fn handshake(
         from_node: links.own.0,
         to_node: link.node.0,
         promise_ms: links.promise_ms,
-        peer_address: links.own_address.read().expect("nothing panics under this lock").clone(),
+        peer_address: links.own_address.read().clone(),
         is_relayed: channel.is_relayed,
         ..Hello::default()
     };

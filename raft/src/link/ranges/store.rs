@@ -73,7 +73,7 @@ pub(crate) fn change_rows<T>(
     change: impl FnOnce() -> Result<T, Error>,
 ) -> Result<T, Error> {
     blocking::run(|| {
-        let _guard = shard.0.lock.lock().expect("no code panics while it holds the apply lock");
+        let _guard = shard.0.lock.lock();
         if shard.has_failed() || *shard.0.progress.machine_closed.borrow() {
             return Err(Error::stopped());
         }

@@ -24,7 +24,7 @@ pub(super) async fn propose(
         if result.is_ok() {
             let now = Instant::now();
             replicated.observe((now - entry.slot.proposed_at).as_secs_f64());
-            entry.submitter.lock().window.on_commit(entry.slot, now);
+            entry.submitter.0.queue.lock().window.on_commit(entry.slot, now);
         }
         entry.complete(result);
     });
@@ -43,7 +43,7 @@ impl InFlightEntry {
     /// Takes the callers that wait for this log entry. `None` if they have already been given a
     /// result.
     fn take_waiters(&self) -> Option<Vec<CommandWaiter>> {
-        let mut queue = self.submitter.lock();
+        let mut queue = self.submitter.0.queue.lock();
         let at = queue.entries.iter().position(|(number, _)| *number == self.number)?;
         Some(queue.entries.remove(at).1)
     }
@@ -55,7 +55,7 @@ impl InFlightEntry {
         is_rejected: impl Fn(&Command) -> bool,
         error: &ProposeError,
     ) {
-        let mut queue = self.submitter.lock();
+        let mut queue = self.submitter.0.queue.lock();
         let entry = queue.entries.iter_mut().find(|(number, _)| *number == self.number);
         let Some((_, waiters)) = entry else { return commands.clear() };
         let mut flags = commands.iter().map(&is_rejected);
@@ -82,7 +82,7 @@ impl InFlightEntry {
                 if matches!(error, ProposeError::NotLeader { .. }) {
                     // A leader without a lease refuses too. It may have one for the next entry,
                     // whose commands would then overtake the retries of these.
-                    pending.extend(self.submitter.lock().refuse_all());
+                    pending.extend(self.submitter.0.queue.lock().refuse_all());
                 }
                 pending.into_iter().for_each(|pending| pending.finish(Err(error.clone())));
             }
@@ -93,7 +93,7 @@ impl InFlightEntry {
 impl Drop for InFlightEntry {
     fn drop(&mut self) {
         drop(self.take_waiters());
-        let mut queue = self.submitter.lock();
+        let mut queue = self.submitter.0.queue.lock();
         queue.window.remove(self.slot);
         let (is_idle, has_queued) = (queue.window.entries() == 0, !queue.commands.is_empty());
         drop(queue);

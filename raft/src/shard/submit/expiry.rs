@@ -51,7 +51,7 @@ impl Submitter {
     /// Fails the expired commands. Returns the earliest time at which another may expire.
     pub(super) fn drop_expired(&self, now: Instant) -> Option<Instant> {
         let (is_overloaded, callbacks, next) = {
-            let mut queue = self.lock();
+            let mut queue = self.0.queue.lock();
             let is_overloaded = queue.bytes + queue.window.bytes() >= OVERLOAD_BYTES_MIN;
             (is_overloaded, queue.drop_expired(now), queue.expires_at)
         };

@@ -1,6 +1,8 @@
 //! Records the clients' operations during a run.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use super::{Call, ClientId, History, Ms, Op, OpId, Outcome};
 
@@ -11,7 +13,7 @@ pub struct Recorder(Arc<Mutex<History>>);
 impl Recorder {
     /// Records the invocation of an operation and returns its id.
     pub fn invoke(&self, now: Ms, client: ClientId, call: Call) -> OpId {
-        let mut history = self.lock();
+        let mut history = self.0.lock();
         let id = OpId(history.ops.len() as u64);
         history.ops.push(Op { id, client, call, invoked: now, returned: None });
         id
@@ -22,7 +24,7 @@ impl Recorder {
     /// # Panics
     /// If the operation has already completed.
     pub fn complete(&self, now: Ms, op: OpId, outcome: Outcome) {
-        let mut history = self.lock();
+        let mut history = self.0.lock();
         let index = usize::try_from(op.0).expect("operation ids are indexes into the history");
         let returned = history.ops[index].returned.replace((now, outcome));
         assert!(returned.is_none(), "operation {} completed twice", op.0);
@@ -30,17 +32,13 @@ impl Recorder {
 
     /// Returns a copy of the history so far.
     pub fn history(&self) -> History {
-        self.lock().clone()
+        self.0.lock().clone()
     }
 
     /// Returns the numbers of invoked and of completed operations.
     pub fn counts(&self) -> (usize, usize) {
-        let history = self.lock();
+        let history = self.0.lock();
         let completed = history.ops.iter().filter(|op| op.returned.is_some()).count();
         (history.ops.len(), completed)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, History> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -106,7 +106,7 @@ impl ActiveScenario {
     }
 
     fn leader_changes(&self, cluster: &Cluster) -> usize {
-        let probes = cluster.probes.lock().expect("no code panics while holding this lock");
+        let probes = cluster.probes.lock();
         let since = probes.iter().filter(|it| it.shard == SHARD && it.at > self.record.from);
         since.filter(|probe| matches!(probe.deed, ReplicaEvent::Leads { .. })).count()
     }

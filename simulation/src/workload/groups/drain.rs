@@ -2,10 +2,11 @@
 //! verify that every partition has exactly one reader.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_checks::names::{GROUP_SETTLE_MS, GROUPS};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::member::{Member, MemberConfig, MemberState};
@@ -57,10 +58,6 @@ impl DrainProgress {
         Arc::new(Self { ends: logs.collect(), groups: Mutex::default() })
     }
 
-    fn groups(&self) -> MutexGuard<'_, BTreeMap<&'static str, GroupProgress>> {
-        self.groups.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn readers(&self, state: &GroupProgress) -> Readers {
         let readers = |at: &PartitionName| {
             let owned = state.owned.values().filter(|(_, owned)| owned.contains(at));
@@ -72,7 +69,7 @@ impl DrainProgress {
     /// Records a member's assignment and committed offsets. Returns whether its group is finished:
     /// all records are committed, and each partition has exactly one reader.
     fn update(&self, group: &'static str, client: ClientId, member: &Member) -> bool {
-        let mut groups = self.groups();
+        let mut groups = self.groups.lock();
         let state = groups.entry(group).or_default();
         let (id, reads) = member.assignment();
         let mut owned = Vec::new();
@@ -96,7 +93,7 @@ impl DrainProgress {
     /// Returns which members read each partition at the moment when the group finished reading. If
     /// it has not finished, returns the current readers.
     fn final_readers(&self, group: &'static str) -> Readers {
-        let mut groups = self.groups();
+        let mut groups = self.groups.lock();
         let state = groups.entry(group).or_default();
         state.complete.clone().unwrap_or_else(|| self.readers(state))
     }
@@ -140,7 +137,7 @@ async fn read_as_member(
     while Instant::now() < until {
         if member.poll_responses(context, Duration::from_millis(2)).await != MemberState::Member {
             member.abandon(context);
-            progress.groups().entry(group).or_default().owned.remove(&context.id);
+            progress.groups.lock().entry(group).or_default().owned.remove(&context.id);
             return false;
         }
         member.read_to(context, &progress.ends).await;

@@ -2,10 +2,11 @@
 //! and another finds the rest, as after a crash.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use kontiki_client::transactions::{Decision, Prepared};
 use kontiki_client::v1;
+use parking_lot::Mutex;
 use rand::Rng as _;
 use tokio::time::sleep;
 
@@ -26,7 +27,7 @@ pub struct Decisions(Arc<Mutex<BTreeMap<String, bool>>>);
 impl Decisions {
     /// Inserts a row unless the id has one. Returns whether the row says to commit.
     fn insert(&self, id: &str, commit: bool) -> bool {
-        let mut rows = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut rows = self.0.lock();
         *rows.entry(id.to_owned()).or_insert(commit)
     }
 }

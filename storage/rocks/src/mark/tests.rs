@@ -29,7 +29,7 @@ fn repeated_mark_sync_failures_poison_the_store() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open_engine(dir.path(), test_options()).unwrap();
     let read_only = File::open(dir.path().join(FILE)).unwrap();
-    engine.store.mark.lock().unwrap().file = Arc::new(read_only);
+    engine.store.mark.lock().file = Arc::new(read_only);
     put(&engine, 0);
     sync(&engine);
     let error = loop {

@@ -5,9 +5,8 @@
 //! the rows that it replaced. RocksDB resets the sequence numbers of the surviving rows to 0, so
 //! the files themselves record the progress, across restarts, and settled files are left alone.
 
-use std::sync::{Mutex, MutexGuard};
-
 use bytes::Bytes;
+use kontiki_lock::Mutex;
 use kontiki_storage::Family;
 use kontiki_storage::engine::Sequence;
 use kontiki_storage::erasure::{Outcome, RowsRequest, SCANNED_BYTES_PER_COST};
@@ -28,13 +27,9 @@ struct RequestState {
 }
 
 impl Requests {
-    fn lock(&self) -> MutexGuard<'_, RequestState> {
-        self.0.lock().expect("nothing panics under this lock")
-    }
-
     /// Returns the outcome of `request` if it has finished. Otherwise makes it the current one.
     pub fn poll(&self, request: RowsRequest) -> Option<Outcome> {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         let finished = state.finished.take().filter(|(upto, _)| *upto == request.upto);
         state.current = finished.is_none().then_some(request);
         finished.map(|(_, outcome)| outcome)
@@ -42,11 +37,11 @@ impl Requests {
 
     /// Returns the request that the thread should work on.
     pub fn current(&self) -> Option<RowsRequest> {
-        self.lock().current
+        self.0.lock().current
     }
 
     fn finish(&self, upto: Sequence, outcome: Outcome) {
-        *self.lock() = RequestState { current: None, finished: Some((upto, outcome)) };
+        *self.0.lock() = RequestState { current: None, finished: Some((upto, outcome)) };
     }
 }
 

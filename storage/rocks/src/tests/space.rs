@@ -235,11 +235,11 @@ fn a_failed_reconfiguration_is_repeated() {
     let blocked = || (1..100).map(|number| dir.path().join(format!("OPTIONS-{number:06}.dbtmp")));
     blocked().for_each(|path| std::fs::create_dir(path).unwrap());
     engine.store.adapt_to_free_space(100 << 20);
-    assert_eq!(*engine.store.is_low.lock().unwrap(), None);
+    assert_eq!(*engine.store.is_low.lock(), None);
     // RocksDB may have removed those that it tried to write.
     blocked().filter(|path| path.exists()).for_each(|path| std::fs::remove_dir(path).unwrap());
     engine.store.adapt_to_free_space(100 << 20);
-    assert_eq!(*engine.store.is_low.lock().unwrap(), Some(true));
+    assert_eq!(*engine.store.is_low.lock(), Some(true));
 }
 
 #[test]

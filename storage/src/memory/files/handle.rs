@@ -27,7 +27,7 @@ pub struct DirectoryHandle {
 
 impl DirectoryHandle {
     fn call<T>(&self, call: impl FnOnce(&mut FilesDevice) -> Result<T, Errno>) -> Result<T, Errno> {
-        let mut device = self.disk.files();
+        let mut device = self.disk.files.lock();
         if device.status.epoch == self.epoch { call(&mut device) } else { Err(Errno::BADF) }
     }
 }
@@ -69,7 +69,7 @@ impl FileSystem for DirectoryHandle {
     }
 
     fn space(&self) -> io::Result<DiskSpace> {
-        Ok(self.disk.files().space())
+        Ok(self.disk.files.lock().space())
     }
 
     fn simulated(&self) -> Option<&dyn SimulatedDisk> {
@@ -81,15 +81,15 @@ impl SimulatedDisk for DirectoryHandle {
     fn run_sync<'a>(&'a self, sync: &'a SyncCall<'a>) -> BoxFuture<'a, Result<(), Error>> {
         Box::pin(async move {
             let (last, delay, will_fail) = {
-                let device = self.disk.files();
+                let device = self.disk.files.lock();
                 let settings = &device.status.fault_settings;
                 (device.writes, settings.delay, settings.fail_sync)
             };
             // A failure is reported only at the end, so the store accepts appends until then.
             let started = (!will_fail).then(|| {
-                self.disk.files().deferring += 1;
+                self.disk.files.lock().deferring += 1;
                 let result = sync();
-                self.disk.files().deferring -= 1;
+                self.disk.files.lock().deferring -= 1;
                 result
             });
             if !delay.is_zero() {
@@ -97,7 +97,7 @@ impl SimulatedDisk for DirectoryHandle {
             }
             self.disk.wait_while_stalled(Device::Payloads).await;
             {
-                let mut device = self.disk.files();
+                let mut device = self.disk.files.lock();
                 device.status.check_epoch(self.epoch)?;
                 // With threads, later writes may have joined the sync.
                 let last = if delay.is_zero() { device.writes } else { last };
@@ -108,7 +108,7 @@ impl SimulatedDisk for DirectoryHandle {
     }
 
     fn start_reads(&self, count: usize) -> Duration {
-        let mut device = self.disk.files();
+        let mut device = self.disk.files.lock();
         if device.latency.miss_percent == 0 {
             return Duration::ZERO;
         }
@@ -117,7 +117,7 @@ impl SimulatedDisk for DirectoryHandle {
     }
 
     fn record_blocking_read(&self) {
-        let device = &mut *self.disk.files();
+        let device = &mut *self.disk.files.lock();
         if device.latency.miss_percent > 0 && !crate::blocking::is_allowed() {
             device.blocked += device.latency.delay;
         }
@@ -125,7 +125,8 @@ impl SimulatedDisk for DirectoryHandle {
 
     fn record_payloads(&self, locations: &[PayloadLocation]) {
         self.disk
-            .files()
+            .files
+            .lock()
             .payloads
             .extend(locations.iter().map(|at| ((at.segment, at.offset), *at)));
     }
@@ -153,7 +154,7 @@ impl File for FileHandle {
     }
 
     fn read_cached(&self, length: usize, offset: u64) -> Option<Vec<u8>> {
-        let is_cached = !self.directory.disk.files().latency.is_cold(self.id, offset);
+        let is_cached = !self.directory.disk.files.lock().latency.is_cold(self.id, offset);
         is_cached.then(|| self.read(length, offset).ok().filter(|it| it.len() == length))?
     }
 

@@ -22,7 +22,7 @@ const ID: SegmentId = SegmentId(1);
 const SHARD: ShardId = ShardId(1);
 
 fn directory(disk: &Disk) -> DirectoryHandle {
-    DirectoryHandle { disk: disk.clone(), epoch: disk.files().end_process() }
+    DirectoryHandle { disk: disk.clone(), epoch: disk.files.lock().end_process() }
 }
 
 fn write(file: &dyn File, byte: u8, sectors: Range<usize>) {

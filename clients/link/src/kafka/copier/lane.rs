@@ -58,7 +58,7 @@ impl Copier {
     }
 
     pub(super) fn due(&self, address: &str, lane: usize) -> Vec<Assigned> {
-        let (state, now) = (self.lock(), Instant::now());
+        let (state, now) = (self.state.lock(), Instant::now());
         let is_due = |it: &Partition| {
             let end = it.progress.position.map(|position| position.end);
             let awaits_schemas =
@@ -136,7 +136,7 @@ impl Copier {
             // An operator may have deleted the mirror, so that it is copied again.
             partition.progress.position.take_if(|_| !matches!(error, Error::Unavailable(_)));
         }
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let Some(known) = state.partitions.get_mut(key).filter(|it| it.source == partition.source)
         else {
             return;

@@ -9,7 +9,6 @@ use kontiki_broker::{
 use serde::Deserialize as _;
 
 use super::host::check_name;
-use super::hosts::lock;
 use super::queue::Declaration;
 use super::validation::{self, check_same_argument, check_same_property};
 use super::{AmqpError, Arguments, Queue, QueueType, VirtualHost};
@@ -209,7 +208,7 @@ impl VirtualHost {
             return self.mark_stream(&native, &declaration).await;
         }
         if let Some(owner) = self.owner.as_ref().filter(|_| declaration.owner.is_some()) {
-            let mut queues = lock(&owner.queues);
+            let mut queues = owner.queues.lock();
             // Whenever the connection's set of exclusive queues doubles, remove those that no
             // longer exist.
             if queues.len().is_power_of_two() {

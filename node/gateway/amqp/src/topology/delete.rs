@@ -5,7 +5,6 @@ use kontiki_broker::access::{Kind as ResourceKind, Right};
 use kontiki_broker::queues::DeleteIf;
 use kontiki_broker::{Code, Error, Kind, boxed};
 
-use super::hosts::lock;
 use super::{AmqpError, Queue, QueueType, VirtualHost};
 
 /// Number of exclusive queues that are deleted concurrently.
@@ -84,7 +83,7 @@ impl VirtualHost {
     #[boxed]
     pub async fn close(&self) {
         let Some(owner) = &self.owner else { return };
-        let names = std::mem::take(&mut *lock(&owner.queues));
+        let names = std::mem::take(&mut *owner.queues.lock());
         let discard = |name: String| async move {
             if let Ok(Some(queue)) = self.as_system().find(&name)
                 && self.owns(&queue)

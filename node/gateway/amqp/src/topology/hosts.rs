@@ -2,9 +2,10 @@
 //! exclusive queues.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use kontiki_broker::{Broker, Client, Owner, Session};
+use kontiki_lock::Mutex;
 use tokio::sync::watch;
 
 use super::policy::PolicyCache;
@@ -39,7 +40,7 @@ pub(super) struct QueueOwner {
 
 impl Drop for QueueOwner {
     fn drop(&mut self) {
-        let mut connections = lock(&self.hosts.0.connections);
+        let mut connections = self.hosts.0.connections.lock();
         if let Some(ids) = connections.get_mut(&self.host) {
             ids.remove(self.registration.id());
             if ids.is_empty() {
@@ -47,14 +48,14 @@ impl Drop for QueueOwner {
             }
         }
         drop(connections);
-        lock(&self.hosts.0.unchecked).insert(self.registration.id().to_owned());
+        self.hosts.0.unchecked.lock().insert(self.registration.id().to_owned());
     }
 }
 
 impl Hosts {
     /// Returns the number of open connections to a virtual host.
     pub fn connection_count(&self, host: &str) -> usize {
-        lock(&self.0.connections).get(host).map_or(0, BTreeSet::len)
+        self.0.connections.lock().get(host).map_or(0, BTreeSet::len)
     }
 
     /// Opens a virtual host that shares the node's compiled policies.
@@ -82,7 +83,7 @@ impl Hosts {
         let registration = session.register_owner();
         let mut host = self.open(broker, session, name).map_err(not_allowed)?;
         let limit = host.limit("max-connections");
-        let mut connections = lock(&self.0.connections);
+        let mut connections = self.0.connections.lock();
         if let Some(limit) = limit
             && connections.get(name).map_or(0, BTreeSet::len) >= limit
         {
@@ -116,8 +117,4 @@ pub(super) fn not_allowed(error: AmqpError) -> AmqpError {
 pub fn is_remote_guest(client: &Client) -> bool {
     let is_remote = client.from().is_some_and(|from| !from.to_canonical().is_loopback());
     is_remote && client.principal().name() == "guest"
-}
-
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("lock is never poisoned")
 }

@@ -12,7 +12,6 @@ use tokio::time::Instant;
 
 use super::delete::DELETE_CONCURRENCY;
 use super::host::system_session;
-use super::hosts::lock;
 use super::{AmqpError, Hosts, Queue, QueueType, VirtualHost};
 
 /// Minimum interval between maintenance passes.
@@ -160,7 +159,7 @@ impl Hosts {
             if let Err(failure) = self.scan(broker, session, state) {
                 // Forget the connections whose exclusive queues still need checking: without the
                 // catalog, this node cannot delete queues anyway.
-                lock(&self.0.unchecked).clear();
+                self.0.unchecked.lock().clear();
                 state.version = None;
                 return Err(failure);
             }
@@ -209,8 +208,8 @@ impl Hosts {
         state: &mut MaintenanceState,
     ) -> Result<usize, AmqpError> {
         let QueueChanges { ids, hosts } = QueueChanges::read(self, broker, session, state.version)?;
-        lock(&self.0.policy_cache).retain(|name, _| hosts.contains_key(&**name));
-        if lock(&self.0.connections).keys().any(|name| !hosts.contains_key(&**name)) {
+        self.0.policy_cache.lock().retain(|name, _| hosts.contains_key(&**name));
+        if self.0.connections.lock().keys().any(|name| !hosts.contains_key(&**name)) {
             self.0.deletions.send_replace(());
         }
         for queue in ids.unwrap_or_else(|| state.owners.keys().copied().collect()) {
@@ -223,7 +222,7 @@ impl Hosts {
             state.has_spared |= !queue.declaration.spared_to.is_empty();
             let Some((node, connection)) = queue.declaration.owner else { continue };
             if node == session.node().0 {
-                lock(&self.0.unchecked).insert(connection.clone());
+                self.0.unchecked.lock().insert(connection.clone());
             }
             state.owned.entry(node).or_default().insert((connection.clone(), queue.id));
             state.owners.insert(queue.id, (node, connection));
@@ -234,10 +233,10 @@ impl Hosts {
     /// Returns the ids of the exclusive queues whose connection has closed.
     fn orphans(&self, state: &mut MaintenanceState, cluster: &ClusterDescription) -> Vec<u64> {
         let mut orphans = Vec::new();
-        let unchecked = std::mem::take(&mut *lock(&self.0.unchecked));
+        let unchecked = std::mem::take(&mut *self.0.unchecked.lock());
         for connection in unchecked {
             let Some(owned) = state.owned.get(&cluster.observer.0) else { break };
-            if lock(&self.0.connections).values().any(|ids| ids.contains(&connection)) {
+            if self.0.connections.lock().values().any(|ids| ids.contains(&connection)) {
                 continue;
             }
             let before = orphans.len();
@@ -246,7 +245,7 @@ impl Hosts {
             if orphans.len() > before {
                 // Check this connection's queues again in the next pass, in case deleting them
                 // fails.
-                lock(&self.0.unchecked).insert(connection);
+                self.0.unchecked.lock().insert(connection);
             }
         }
         for node in state.lost_nodes(cluster) {
@@ -303,7 +302,7 @@ mod tests {
         let mut state = MaintenanceState::default();
         assert_eq!(hosts.scan(&broker, &session, &mut state).unwrap(), 3);
         assert!(hosts.orphans(&mut state, &broker.overview()).is_empty());
-        assert!(lock(&hosts.0.unchecked).is_empty());
+        assert!(hosts.0.unchecked.lock().is_empty());
 
         state.version = Some(session.catalog_version());
         let temporary = connect("temporary").await;
@@ -314,6 +313,6 @@ mod tests {
         for _ in 0..2 {
             Box::pin(hosts.run_pass(&broker, &session, &mut state)).await.unwrap();
         }
-        assert_eq!((state.owners.len(), lock(&hosts.0.unchecked).len()), (3, 0));
+        assert_eq!((state.owners.len(), hosts.0.unchecked.lock().len()), (3, 0));
     }
 }

@@ -2,14 +2,14 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use kontiki_broker::access::Pattern;
 use kontiki_broker::{Component, Parameter};
+use kontiki_lock::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::hosts::lock;
 use super::validation::ArgumentType;
 use super::{AmqpError, Arguments, QueueType, VirtualHost};
 
@@ -114,7 +114,7 @@ impl VirtualHost {
     pub fn policies(&self) -> Arc<Policies> {
         let rows = COMPONENTS.map(|it| self.system.parameters(it, Some(self.name())));
         // Compile under the lock, so that concurrent declarations do not repeat the work.
-        let mut cache = lock(&self.policy_cache);
+        let mut cache = self.policy_cache.lock();
         let cached = cache.entry(Arc::clone(&self.name)).or_default();
         if cached.rows != rows {
             *cached = Arc::new(cached.updated(rows));

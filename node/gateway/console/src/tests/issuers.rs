@@ -1,6 +1,6 @@
 //! Tests of fetched keys and of the rights of tokens, against issuers on the loopback interface.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
@@ -10,6 +10,7 @@ use kontiki_broker::access::{
 };
 use kontiki_broker::testing::{self, AuditFile};
 use kontiki_broker::{Client, Component, Error, Kind as ErrorKind, Parameter, ParameterKey};
+use parking_lot::Mutex;
 use ring::signature::{Ed25519KeyPair, KeyPair as _};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
@@ -50,8 +51,8 @@ impl Issuer {
             while !head.ends_with("\r\n\r\n") {
                 head.push(stream.read_u8().await?.into());
             }
-            self.requests.lock().expect("no panic").push(head);
-            let key = *self.key.lock().expect("no panic");
+            self.requests.lock().push(head);
+            let key = *self.key.lock();
             let body = json!({ "issuer": self.url, "jwks_uri": self.url, "keys": [key.map(jwk)] });
             let status = if key.is_some() { "200 OK" } else { "503 Unavailable" };
             stream.write_all(format!("HTTP/1.1 {status}\r\n\r\n{body}").as_bytes()).await?;
@@ -104,19 +105,19 @@ async fn keys_follow_a_rotation_and_outlast_an_outage() {
     let (issuer, mut audit) = (Issuer::start(1).await, AuditFile::default());
     let node = start(issuer.options(audit.options())).await;
     let first = issuer.log_in(&node, 1, ann()).await.unwrap();
-    *issuer.key.lock().unwrap() = Some(2);
+    *issuer.key.lock() = Some(2);
     issuer.log_in(&node, 2, ann()).await.expect("a login waits for the next fetch");
     assert!(!first.is_current(), "the withdrawn key ends its logins");
     let entries = audit.take(&node.broker);
     assert_eq!(entries.iter().filter(|it| it.contains("change_keys")).count(), 2, "{entries:?}");
 
-    *issuer.key.lock().unwrap() = None;
+    *issuer.key.lock() = None;
     let error = async || issuer.log_in(&node, 3, ann()).await.unwrap_err().kind;
     until(async || error().await == ErrorKind::Unavailable).await;
     let is_reported = || node.broker.warning().is_some_and(|it| it.contains("status 503"));
     until(async || is_reported()).await;
     issuer.log_in(&node, 2, json!({ "sub": "bob" })).await.unwrap();
-    *issuer.key.lock().unwrap() = Some(2);
+    *issuer.key.lock() = Some(2);
     until(async || !is_reported()).await;
     assert_eq!(error().await, ErrorKind::Denied);
 }
@@ -130,7 +131,7 @@ async fn a_key_file_is_the_only_source_of_keys() {
     let node = start(issuer.options(access)).await;
     issuer.log_in(&node, 2, ann()).await.unwrap();
     assert_eq!(issuer.log_in(&node, 1, ann()).await.unwrap_err().kind, ErrorKind::Denied);
-    assert!(issuer.requests.lock().unwrap().is_empty());
+    assert!(issuer.requests.lock().is_empty());
 }
 
 #[tokio::test]
@@ -160,9 +161,9 @@ async fn a_further_issuer_has_its_own_keys_names_and_roles() {
     assert!(pods.log_in(&node, 1, ann()).await.is_err());
     let error = people.log_in(&node, 1, json!({ "sub": "pods:ann" })).await.unwrap_err();
     assert!(error.detail.contains("access.issuers.pods"), "{error}");
-    let request = pods.requests.lock().unwrap()[0].clone();
+    let request = pods.requests.lock()[0].clone();
     assert!(request.starts_with("GET /jwks") && request.contains("Bearer secret\r"), "{request}");
-    assert!(!people.requests.lock().unwrap().concat().contains("secret"));
+    assert!(!people.requests.lock().concat().contains("secret"));
 }
 
 #[tokio::test]
@@ -247,7 +248,7 @@ async fn a_node_that_restarts_during_an_outage_uses_its_cached_keys() {
     let access = issuer.options(AccessOptions::default());
     let _first = start_in(access.clone(), Arc::clone(&dir)).await;
     until(async || dir.path().join("issuer-keys.json").exists()).await;
-    *issuer.key.lock().unwrap() = None;
+    *issuer.key.lock() = None;
     let (restarted, empty) = (start_in(access.clone(), dir).await, start(access).await);
     issuer.log_in(&restarted, 1, ann()).await.unwrap();
     assert!(restarted.broker.authenticator().keyless_issuers().is_empty());
@@ -258,13 +259,13 @@ async fn a_node_that_restarts_during_an_outage_uses_its_cached_keys() {
 #[tokio::test]
 async fn requests_to_the_issuer_use_its_proxy() {
     let proxy = Issuer::start(1).await;
-    *proxy.key.lock().unwrap() = None;
+    *proxy.key.lock() = None;
     let mut access = proxy.options(AccessOptions::default());
     access.token_issuer = Some(proxy.url.replace("http:", "https:"));
     access.token_proxy = Some(proxy.url.clone());
     let node = start(access).await;
     until(async || !node.broker.authenticator().key_failures().is_empty()).await;
-    assert!(proxy.requests.lock().unwrap()[0].starts_with("CONNECT 127.0.0.1:"));
+    assert!(proxy.requests.lock()[0].starts_with("CONNECT 127.0.0.1:"));
 }
 
 #[tokio::test]

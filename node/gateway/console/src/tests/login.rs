@@ -2,12 +2,13 @@
 //! `web/tests/login.test.js` has a real provider and a browser.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use kontiki_broker::access::Options as AccessOptions;
 use kontiki_broker::testing::tokens;
+use parking_lot::Mutex;
 use ring::signature::{Ed25519KeyPair, KeyPair as _};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
@@ -34,7 +35,7 @@ async fn provide(listener: TcpListener, document: Arc<Mutex<Value>>) -> std::io:
     loop {
         let (mut stream, _) = listener.accept().await?;
         stream.read_u8().await?;
-        let body = document.lock().expect("no panic").to_string();
+        let body = document.lock().to_string();
         let head =
             format!("HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: {}", body.len());
         stream.write_all(format!("{head}\r\n\r\n{body}").as_bytes()).await?;
@@ -80,7 +81,7 @@ impl Fixture {
         let query = values(head, "location").find_map(|it| it.split_once('?')).expect(head).1;
         let sent: BTreeMap<String, String> = serde_urlencoded::from_str(query).expect("a query");
         {
-            let mut document = self.document.lock().expect("no panic");
+            let mut document = self.document.lock();
             let mut claims = json!({ "sub": "ann", "aud": ["kontiki"], "exp": 1_800_000_000 });
             (claims["iss"], claims["nonce"]) = (document["issuer"].clone(), json!(sent["nonce"]));
             claims[claim] = value;
@@ -132,7 +133,7 @@ async fn a_login_returns_only_to_pages_and_outlasts_a_failing_provider() {
     assert_eq!(it.node.post("/auth/refresh", &login, &json!({})).await.0, 200);
     let foreign = format!("{login}Sec-Fetch-Site: same-site\r\n");
     assert_eq!(it.node.post("/auth/logout", &foreign, &json!({})).await.0, 403);
-    *it.document.lock().unwrap() = json!("maintenance");
+    *it.document.lock() = json!("maintenance");
     assert_eq!(it.node.post("/auth/refresh", &login, &json!({})).await.0, 503);
     assert_eq!(it.node.view("/api/session", &login).await["user"], "ann");
     assert!(it.node.post("/auth/logout", &login, &json!({})).await.1.contains(HOME));
@@ -147,7 +148,7 @@ async fn a_user_with_200_groups_logs_in_and_renews_also_without_an_id_token() {
     let login = cookies(&it.log_in("/", "groups", json!(groups)).await.0);
     assert_eq!(it.node.view("/api/session", &login).await["user"], "ann");
     assert_eq!(it.node.post("/auth/refresh", &login, &json!({})).await, (200, "{}".into()));
-    it.document.lock().unwrap()["id_token"] = Value::Null;
+    it.document.lock()["id_token"] = Value::Null;
     let visit = json!({ "url": format!("{HOME}auth/login") }).to_string();
     assert_eq!(it.node.post("/auth/refresh", &login, &json!({})).await, (200, visit));
 }

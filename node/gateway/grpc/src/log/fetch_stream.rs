@@ -5,7 +5,6 @@
 //! that does not read uses no extra memory.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
 
 use futures_util::{Stream, StreamExt};
 use kontiki_broker::Error;
@@ -15,6 +14,7 @@ use kontiki_broker::fetch::{
 use kontiki_gateway::wakeups::absorb_self_wakes;
 use kontiki_proto::v1;
 use kontiki_proto::v1::fetch_stream_request::Request;
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
@@ -113,19 +113,15 @@ struct StartOffsets(Mutex<HashMap<(String, u32), u64>>);
 impl StartOffsets {
     fn set(&self, partition: &FetchPartition) {
         let key = (partition.topic.clone(), partition.partition);
-        self.lock().insert(key, partition.offset);
+        self.0.lock().insert(key, partition.offset);
     }
 
     fn remove(&self, topic: String, partition: u32) {
-        self.lock().remove(&(topic, partition));
+        self.0.lock().remove(&(topic, partition));
     }
 
     fn start_offset(&self, topic: &str, partition: u32) -> u64 {
-        self.lock().get(&(topic.to_owned(), partition)).copied().unwrap_or_default()
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<(String, u32), u64>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().get(&(topic.to_owned(), partition)).copied().unwrap_or_default()
     }
 }
 

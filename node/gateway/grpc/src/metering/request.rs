@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
@@ -11,6 +11,7 @@ use futures_util::future::BoxFuture;
 use http_body::Frame;
 use kontiki_broker::Error;
 use kontiki_broker::memory::{Memory, Purpose, Share};
+use parking_lot::Mutex;
 use tonic::body::Body;
 use tonic::{Extensions, Status};
 
@@ -56,11 +57,11 @@ impl Reservations {
     /// Takes the memory reserved for the stream's next request. Call this once per request, in
     /// order, and keep the result until the request completes.
     pub fn next(&self) -> Option<Share> {
-        self.lock().pop_front()
+        self.shares.lock().pop_front()
     }
 
     pub(super) fn push(&self, share: Share) {
-        let mut shares = self.lock();
+        let mut shares = self.shares.lock();
         if self.last_only {
             shares.clear();
         }
@@ -69,11 +70,7 @@ impl Reservations {
 
     /// Releases the memory reserved for all requests of this gRPC call.
     pub(super) fn clear(&self) {
-        self.lock().clear();
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, VecDeque<Share>> {
-        self.shares.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shares.lock().clear();
     }
 }
 

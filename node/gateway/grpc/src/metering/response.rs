@@ -5,7 +5,7 @@
 //! memory.
 
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
@@ -13,6 +13,7 @@ use http::HeaderMap;
 use http_body::Frame;
 use kontiki_broker::memory::{Memory, Share, UnreadResponse};
 use kontiki_broker::{Code, Error, Kind};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use tonic::Status;
 use tonic::body::Body;
@@ -90,10 +91,6 @@ impl MeteredResponse {
         }
         Body::new(ResponseBody(response))
     }
-
-    fn state(&self) -> std::sync::MutexGuard<'_, ResponseState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl ResponseState {
@@ -110,13 +107,13 @@ impl ResponseState {
 
 impl UnreadResponse for MeteredResponse {
     fn pending(&self) -> Option<(usize, Instant)> {
-        let state = self.state();
+        let state = self.state.lock();
         let buffer = state.buffer.as_ref().map_or(0, |share| share.bytes());
         state.unread_since.map(|since| (buffer + state.reservation.share.bytes(), since))
     }
 
     fn abort(&self) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         // Free the response's data now. The call's fixed memory overhead stays reserved until the
         // connection drops the body.
         let remaining = std::mem::take(&mut state.remaining);
@@ -141,7 +138,7 @@ impl http_body::Body for ResponseBody {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let response = &self.0;
-        let mut state = response.state();
+        let mut state = response.state.lock();
         state.unread_since = None;
         if !state.remaining.is_empty() {
             return Poll::Ready(Some(Ok(state.next_chunk(&response.memory))));
@@ -172,7 +169,7 @@ impl http_body::Body for ResponseBody {
     }
 
     fn is_end_stream(&self) -> bool {
-        let state = self.0.state();
+        let state = self.0.state.lock();
         let ended = |body: &Body| http_body::Body::is_end_stream(body);
         state.remaining.is_empty() && state.body.as_ref().is_some_and(ended)
     }

@@ -3,7 +3,6 @@
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::io::Write as _;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,6 +11,7 @@ use futures_util::future::BoxFuture;
 use http_body::{Body as _, Frame};
 use kontiki_broker::options::MemoryOptions;
 use kontiki_proto::v1;
+use parking_lot::Mutex;
 use tonic::{Code, Status};
 
 use super::*;
@@ -32,7 +32,7 @@ impl ChunkedBody {
     }
 
     fn left(&self) -> usize {
-        self.0.lock().expect("not poisoned").len()
+        self.0.lock().len()
     }
 }
 
@@ -44,7 +44,7 @@ impl http_body::Body for ChunkedBody {
         self: Pin<&mut Self>,
         _: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        let next = self.0.lock().expect("not poisoned").pop_front();
+        let next = self.0.lock().pop_front();
         Poll::Ready(next.map(|bytes| Ok(Frame::data(bytes))))
     }
 }
@@ -102,7 +102,7 @@ impl Service<http::Request<Body>> for FakeService {
                 if let Err(status) = frame {
                     return Ok(status.into_http());
                 }
-                let mut peak = peak.lock().expect("not poisoned");
+                let mut peak = peak.lock();
                 *peak = memory.used().max(*peak);
             }
             Ok(http::Response::new(Body::new(response_body)))
@@ -138,7 +138,7 @@ impl Fixture {
     }
 
     fn peak(&self) -> usize {
-        *self.service.service.peak.lock().expect("not poisoned")
+        *self.service.service.peak.lock()
     }
 }
 

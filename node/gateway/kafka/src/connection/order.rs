@@ -1,8 +1,9 @@
 //! Tracks which requests of a connection are still running, so that later ones can wait for them.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 /// The running requests of one connection.
@@ -21,13 +22,9 @@ struct State {
 }
 
 impl RequestOrder {
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Numbers the next request, which counts as running until the result is dropped.
     pub(super) fn start(self: &Arc<Self>) -> RunningRequest {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let number = state.next;
         state.next += 1;
         state.running.push_back(number);
@@ -36,7 +33,7 @@ impl RequestOrder {
 
     /// Whether no request is running.
     pub(super) fn is_idle(&self) -> bool {
-        self.lock().running.is_empty()
+        self.state.lock().running.is_empty()
     }
 
     /// Waits until no request is running.
@@ -48,7 +45,7 @@ impl RequestOrder {
     pub(crate) async fn wait_for_earlier(&self, number: u64) {
         loop {
             let completed = self.completed.notified();
-            let first = self.lock().running.front().copied();
+            let first = self.state.lock().running.front().copied();
             if first.is_none_or(|first| first >= number) {
                 return;
             }
@@ -65,7 +62,7 @@ pub(super) struct RunningRequest {
 
 impl Drop for RunningRequest {
     fn drop(&mut self) {
-        let mut state = self.order.lock();
+        let mut state = self.order.state.lock();
         if let Ok(at) = state.running.binary_search(&self.number) {
             state.running.remove(at);
         }

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use kontiki_broker::ShutdownGuard;
 use kontiki_storage::id::ProducerId;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use super::order::RequestOrder;
@@ -80,25 +81,25 @@ impl ConnectionState {
     /// Returns the topics that the last `DeleteTopics` request deleted, and that no `Metadata`
     /// request has named since.
     pub(crate) fn deleted_topics(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        self.deleted.lock().unwrap_or_else(PoisonError::into_inner)
+        self.deleted.lock()
     }
 
     pub(crate) fn fetch_session(&self) -> MutexGuard<'_, FetchSession> {
-        self.fetch_session.lock().unwrap_or_else(PoisonError::into_inner)
+        self.fetch_session.lock()
     }
 
     pub(crate) fn redirections(&self) -> MutexGuard<'_, Redirections> {
-        self.redirections.lock().unwrap_or_else(PoisonError::into_inner)
+        self.redirections.lock()
     }
 
     /// Returns the partitions that `Produce` requests have added to a transaction.
     pub(crate) fn added(&self) -> MutexGuard<'_, AddedPartitions> {
-        self.added.lock().unwrap_or_else(PoisonError::into_inner)
+        self.added.lock()
     }
 
     /// Returns the transactional id and producer id that `Produce` last found to belong together.
     pub(crate) fn owner(&self) -> MutexGuard<'_, Option<(String, ProducerId)>> {
-        self.owner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.owner.lock()
     }
 
     /// Delays the next request until the guard is dropped. Call it before a handler returns its

@@ -1,9 +1,10 @@
 //! Sends the responses of a connection.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use bytes::Buf as _;
 use kontiki_broker::memory::{Memory, UnreadResponse};
+use parking_lot::Mutex;
 use tokio::io::{AsyncWriteExt as _, WriteHalf};
 use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, timeout};
@@ -25,15 +26,9 @@ struct UnsentBytes {
     evicted: Notify,
 }
 
-impl UnsentBytes {
-    fn state(&self) -> MutexGuard<'_, Option<(usize, Instant)>> {
-        self.bytes.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 impl UnreadResponse for UnsentBytes {
     fn pending(&self) -> Option<(usize, Instant)> {
-        *self.state()
+        *self.bytes.lock()
     }
 
     fn abort(&self) {
@@ -85,13 +80,13 @@ async fn send(
             }
         }
         while outgoing.has_remaining() {
-            *unsent.state() = Some((outgoing.remaining(), Instant::now()));
+            *unsent.bytes.lock() = Some((outgoing.remaining(), Instant::now()));
             let written = writer.write_buf(&mut outgoing).await;
             if written.map_err(|error| CloseReason(error.to_string()))? == 0 {
                 return Err(CloseReason("the socket accepts no more data".to_owned()));
             }
         }
-        *unsent.state() = None;
+        *unsent.bytes.lock() = None;
         writer.flush().await.map_err(|error| CloseReason(error.to_string()))?;
         after?;
     }

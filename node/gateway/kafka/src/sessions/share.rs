@@ -2,9 +2,10 @@
 //! A session ends with the connection that has opened it, which releases those records.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use kontiki_broker::feeds::share::{Consumer, Partitions};
+use parking_lot::{Mutex, MutexGuard};
 
 pub(crate) struct ShareSession {
     /// The number of the connection that has opened it.
@@ -20,7 +21,7 @@ pub(crate) struct ShareSessions(Mutex<HashMap<(String, String), ShareSession>>);
 
 impl ShareSessions {
     pub(crate) fn lock(&self) -> MutexGuard<'_, HashMap<(String, String), ShareSession>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(crate) fn close_connection(&self, connection: u64) {

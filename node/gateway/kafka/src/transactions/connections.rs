@@ -8,9 +8,9 @@
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::mem;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use kontiki_broker::transactions::ProducerIdentity;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::api::RequestContext;
 
@@ -57,7 +57,7 @@ pub(super) fn is_superseded(call: &RequestContext, name: &str, producer: Produce
 }
 
 fn generations(call: &RequestContext) -> MutexGuard<'_, Generations> {
-    call.connection.producers.0.lock().unwrap_or_else(PoisonError::into_inner)
+    call.connection.producers.0.lock()
 }
 
 fn key(name: &str, producer: ProducerIdentity) -> u64 {

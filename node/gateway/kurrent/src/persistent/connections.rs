@@ -2,13 +2,14 @@
 //! description asks all nodes.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
 use kontiki_broker::{Broker, Session};
 use kontiki_gateway::peer_info::PeerInfo;
+use kontiki_lock::Mutex;
 use prost::Message as _;
 use tokio::time::Instant;
 use tonic::Request;
@@ -55,7 +56,9 @@ impl Connections {
 
     fn respond(&self, queue: &[u8]) -> Bytes {
         let queue = String::from_utf8_lossy(queue).into_owned();
-        let found: Vec<Arc<Statistics>> = lock(&self.0)
+        let found: Vec<Arc<Statistics>> = self
+            .0
+            .lock()
             .range((queue.clone(), String::new())..)
             .take_while(|(key, _)| key.0 == queue)
             .map(|(_, statistics)| Arc::clone(statistics))
@@ -112,7 +115,7 @@ impl Caller {
             timings_ms: Mutex::default(),
         });
         let key = (member.attachment.queue.clone(), member.attachment.id.clone());
-        lock(&connections.0).insert(key.clone(), Arc::clone(&statistics));
+        connections.0.lock().insert(key.clone(), Arc::clone(&statistics));
         Registration { connections, key, statistics }
     }
 }
@@ -135,7 +138,7 @@ impl Registration {
 
     /// Records the time from an event's delivery to its settlement.
     pub(super) fn record_timing(&self, elapsed: Duration) {
-        let mut timings_ms = lock(&self.statistics.timings_ms);
+        let mut timings_ms = self.statistics.timings_ms.lock();
         if timings_ms.len() == TIMINGS_MAX {
             timings_ms.pop_front();
         }
@@ -145,7 +148,7 @@ impl Registration {
 
 impl Drop for Registration {
     fn drop(&mut self) {
-        lock(&self.connections.0).remove(&self.key);
+        self.connections.0.lock().remove(&self.key);
     }
 }
 
@@ -161,7 +164,7 @@ struct Statistics {
 
 impl Statistics {
     fn measure(&self) -> Connection {
-        let mut measured = lock(&self.measured);
+        let mut measured = self.measured.lock();
         let delivered_total = self.delivered.load(Ordering::Relaxed);
         let (since, before) = std::mem::replace(&mut *measured, (Instant::now(), delivered_total));
         drop(measured);
@@ -169,7 +172,7 @@ impl Statistics {
         let delivered_recently = delivered_total - before;
         let per_second = delivered_recently.saturating_mul(1_000) / elapsed_ms;
         let in_flight = i32::try_from(self.in_flight.load(Ordering::Relaxed)).unwrap_or(i32::MAX);
-        let timings_ms = lock(&self.timings_ms).iter().copied().map(i64::from).collect();
+        let timings_ms = self.timings_ms.lock().iter().copied().map(i64::from).collect();
         Connection {
             delivered_per_second: i32::try_from(per_second).unwrap_or(i32::MAX),
             delivered_total,
@@ -190,10 +193,6 @@ fn measurements(mut timings_ms: Vec<i64>) -> Vec<Measurement> {
     let ranked = QUANTILES.map(|(name, rank)| (name, timings_ms[(count * rank / 1_000).min(last)]));
     let all = std::iter::once(("Mean", mean)).chain(ranked);
     all.map(|(name, ms)| Measurement { name: name.to_owned(), ms }).collect()
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("nothing panics under this lock")
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@
 //! node therefore take turns to receive, one event at a time unless there is a backlog.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use kontiki_broker::Session;
@@ -13,6 +13,7 @@ use kontiki_gateway::consumer::{
     DetachFuture, LeaseCheckFuture, NotifyFuture, QueueOperations, RECEIVE_MESSAGES_MAX,
     ReceiveFuture, SettleFuture,
 };
+use kontiki_lock::Mutex;
 
 use super::settings::Strategy;
 
@@ -44,7 +45,7 @@ pub(super) struct Turns(Mutex<BTreeMap<String, Weak<Turn>>>);
 
 impl Turns {
     fn of(&self, queue: &str) -> Arc<Turn> {
-        let mut turns = self.0.lock().expect("nothing panics under this lock");
+        let mut turns = self.0.lock();
         if let Some(turn) = turns.get(queue).and_then(Weak::upgrade) {
             return turn;
         }
@@ -160,6 +161,6 @@ mod tests {
         assert!(Arc::ptr_eq(&first, &turns.of("a")));
         drop(first);
         let _other = turns.of("b");
-        assert_eq!(turns.0.lock().expect("not poisoned").keys().collect::<Vec<_>>(), ["b"]);
+        assert_eq!(turns.0.lock().keys().collect::<Vec<_>>(), ["b"]);
     }
 }

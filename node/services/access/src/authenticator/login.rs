@@ -2,7 +2,7 @@
 //! authentication.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use kontiki_base::Error;
@@ -190,8 +190,7 @@ impl Authenticator {
     fn resolve_identity(&self, name: &str, kind: &LoginKind) -> Result<Arc<Identity>, Error> {
         let key = (name.to_owned(), kind.clone());
         let epoch = self.epoch();
-        let cached =
-            self.0.identities.read().unwrap_or_else(PoisonError::into_inner).get(&key).cloned();
+        let cached = self.0.identities.read().get(&key).cloned();
         // Use a cached identity only if the access rules have not changed since. The cache is
         // cleared shortly after a change, not at once.
         if let Some((_, identity)) = cached.filter(|(cached_in, _)| *cached_in == epoch) {
@@ -221,7 +220,7 @@ impl Authenticator {
             kind: kind.clone(),
             roles,
         });
-        let mut all = self.0.identities.write().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.identities.write();
         if all.len() >= CACHE_ENTRIES_MAX {
             all.clear();
         }
@@ -241,14 +240,14 @@ impl Authenticator {
 
     /// Returns the usage counters of the users that have a quota and are logged in to this node.
     pub fn usages(&self) -> Vec<Arc<Usage>> {
-        let usages = self.0.usages.lock().unwrap_or_else(PoisonError::into_inner);
+        let usages = self.0.usages.lock();
         usages.values().filter_map(Weak::upgrade).collect()
     }
 
     /// Returns the usage counters that all connections of an account share, and applies `quota` to
     /// them. `None` if there are none yet and the quota is unlimited.
     fn usage(&self, account: Account, quota: Quota) -> Option<Arc<Usage>> {
-        let mut usages = self.0.usages.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut usages = self.0.usages.lock();
         if let Some(usage) = usages.get(&account).and_then(Weak::upgrade) {
             usage.set_quota(quota);
             return Some(usage);

@@ -1,11 +1,12 @@
 //! This node's copies of the shards that it led when a backup started.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use kontiki_base::{Code, Error, Kind};
+use kontiki_lock::Mutex;
 use kontiki_raft::{HeldShard, HoldError, ShardCopy};
 use kontiki_shards::Node;
 use kontiki_state::restore::BackupId;
@@ -36,10 +37,6 @@ impl Copies {
         Self { node: Arc::clone(node), all: Mutex::default() }
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<BackupId, BackupState>> {
-        self.all.lock().expect("the lock is not poisoned")
-    }
-
     /// Pauses the given shards, which this node must lead, so that they can be backed up. The pause
     /// lasts at most `timeout`.
     pub(crate) fn hold(
@@ -48,7 +45,7 @@ impl Copies {
         shards: &[ShardId],
         timeout: Duration,
     ) -> Result<(), Error> {
-        if self.lock().len() >= BACKUPS_MAX {
+        if self.all.lock().len() >= BACKUPS_MAX {
             let detail = format!(
                 "node {} already has the maximum of {BACKUPS_MAX} backups in progress: wait for \
                  one to finish",
@@ -61,7 +58,7 @@ impl Copies {
         let held = held.collect::<Result<_, _>>().map_err(|error| self.failed(&error))?;
         let renewed_at = Instant::now();
         let fresh = BackupState { held, since, copies: BTreeMap::new(), renewed_at };
-        self.lock().insert(backup, fresh);
+        self.all.lock().insert(backup, fresh);
         let copies = Arc::clone(self);
         self.node.spawn("backup expiry", async move { copies.expire_when_idle(backup).await });
         Ok(())
@@ -70,7 +67,7 @@ impl Copies {
     /// Resumes the shards that were paused for a backup, and keeps their copies. Returns how long
     /// they were paused.
     pub(crate) async fn release(&self, backup: BackupId) -> Result<Duration, Error> {
-        let (held, since) = match self.lock().get_mut(&backup) {
+        let (held, since) = match self.all.lock().get_mut(&backup) {
             Some(state) => (std::mem::take(&mut state.held), state.since),
             None => return Err(self.unknown(backup)),
         };
@@ -82,7 +79,7 @@ impl Copies {
             self.end(backup);
             self.failed(&error)
         })?;
-        if let Some(state) = self.lock().get_mut(&backup) {
+        if let Some(state) = self.all.lock().get_mut(&backup) {
             state.copies = ids.into_iter().zip(copies).collect();
         }
         Ok(paused)
@@ -94,7 +91,7 @@ impl Copies {
             self.end(backup);
             return Ok(());
         }
-        let mut all = self.lock();
+        let mut all = self.all.lock();
         let state = all.get_mut(&backup).ok_or_else(|| self.unknown(backup))?;
         state.renewed_at = Instant::now();
         Ok(())
@@ -102,19 +99,19 @@ impl Copies {
 
     /// Drops this node's shard copies for a backup.
     pub(crate) fn end(&self, backup: BackupId) {
-        let ended = self.lock().remove(&backup);
+        let ended = self.all.lock().remove(&backup);
         drop(ended);
     }
 
     pub(crate) fn get(&self, backup: BackupId, shard: ShardId) -> Result<ShardCopy, Error> {
-        let all = self.lock();
+        let all = self.all.lock();
         let copy = all.get(&backup).and_then(|state| state.copies.get(&shard));
         copy.cloned().ok_or_else(|| self.unknown(backup))
     }
 
     async fn expire_when_idle(&self, backup: BackupId) {
         loop {
-            let renewed_at = self.lock().get(&backup).map(|state| state.renewed_at);
+            let renewed_at = self.all.lock().get(&backup).map(|state| state.renewed_at);
             let Some(until) = renewed_at.map(|at| at + COPY_TTL) else { return };
             if until <= Instant::now() {
                 tracing::warn!(

@@ -7,8 +7,7 @@ impl Cluster {
     pub(super) fn upgrade_problem(&self, since_ms: i64) -> Option<Problem> {
         self.0.shards.catalog.require_floor().err()?;
         let obstacle = self.with_catalog(|it| it.cluster().map(|_| upgrade::obstacle(it)))?;
-        let last_error =
-            || self.0.wait_reason.lock().expect("nothing panics under this lock").clone();
+        let last_error = || self.0.wait_reason.lock().clone();
         let reason = obstacle.unwrap_or_else(last_error);
         let text = format!("no client is served until the old data is upgraded: {reason}");
         Some(Problem { since_ms, ..problem(ProblemKind::UpgradeWaiting, text, upgrade::ADVICE) })
@@ -19,7 +18,7 @@ impl Cluster {
             return None;
         }
         let node = self.0.node;
-        let reason = self.0.wait_reason.lock().expect("nothing panics under this lock");
+        let reason = self.0.wait_reason.lock().clone();
         let text = format!("node {node} is empty, and has not joined a cluster: {reason}");
         let advice = "in a new cluster, start all initial members. Otherwise, ask another node, \
                       and do not delete any data directory or volume: it may have the last copy \

@@ -149,7 +149,7 @@ impl Cluster {
                 peers: peers.map(|(peer, _)| peer.0).collect(),
             })
         });
-        let mut shortages = self.0.health.shortages();
+        let mut shortages = self.0.health.shortages.lock();
         let elapsed = now.duration_since(shortages.measured_at.replace(now).unwrap_or(now));
         for (detector, measured) in shortages.detectors.iter_mut().zip(measured) {
             detector.record(measured, elapsed);

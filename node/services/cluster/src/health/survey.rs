@@ -2,8 +2,8 @@
 //! unreachable.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
@@ -12,6 +12,7 @@ use kontiki_proto::node::{Fitness, StatusRequest, StatusResponse};
 use kontiki_raft::{CopyProgress, Shard};
 use kontiki_state::catalog::{DiskId, NodeState};
 use kontiki_storage::id::{NodeId, ReplicaId, ShardId};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::Cluster;
@@ -41,7 +42,7 @@ pub(crate) struct Survey {
 impl Survey {
     /// Returns the fitness in each cached report, with the time of the report's request.
     pub(crate) fn fitness_reports(&self) -> Vec<(NodeId, (Instant, Fitness))> {
-        let reports = self.reports.lock().unwrap_or_else(PoisonError::into_inner);
+        let reports = self.reports.lock();
         let fitness = |report: &StatusResponse| report.fitness.clone().unwrap_or_default();
         reports.iter().map(|(node, (at, report))| (*node, (*at, fitness(report)))).collect()
     }
@@ -67,7 +68,7 @@ impl Cluster {
     /// Returns the nodes whose cached report is older than `since`.
     pub(super) fn silent_since(&self, since: Instant) -> Vec<NodeId> {
         let known = self.known_nodes();
-        let reports = self.0.health.survey.reports.lock().unwrap_or_else(PoisonError::into_inner);
+        let reports = self.0.health.survey.reports.lock();
         let silent =
             reports.iter().filter(|(node, (at, _))| *at < since && known.contains_key(node));
         silent.map(|(node, _)| *node).collect()
@@ -115,9 +116,9 @@ impl Cluster {
         let report = response.into_inner();
         let survey = &self.0.health.survey;
         if report.removed {
-            *survey.removed.lock().unwrap_or_else(PoisonError::into_inner) = Some(disk);
+            *survey.removed.lock() = Some(disk);
         }
-        let mut reports = survey.reports.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reports = survey.reports.lock();
         let sender = NodeId(report.node_id);
         if reports.get(&sender).is_none_or(|(at, _)| *at <= sent_at) {
             reports.insert(sender, (sent_at, Arc::new(report)));
@@ -134,7 +135,7 @@ impl Cluster {
     ) -> Option<NodeId> {
         let since = Instant::now();
         self.poll_peers_within(self.0.options.call_timeout()).await;
-        let reports = self.0.health.survey.reports.lock().unwrap_or_else(PoisonError::into_inner);
+        let reports = self.0.health.survey.reports.lock();
         nodes.into_iter().find(|node| match reports.get(node) {
             _ if *node == self.0.node => self.0.raft.awaits_repair(shard),
             Some((at, report)) if *at >= since => {
@@ -147,7 +148,7 @@ impl Cluster {
     /// Whether a peer has reported that this node, with its current disk, was removed.
     pub(crate) fn is_reported_removed(&self) -> bool {
         let removed = &self.0.health.survey.removed;
-        *removed.lock().unwrap_or_else(PoisonError::into_inner) == Some(self.disk())
+        *removed.lock() == Some(self.disk())
     }
 
     /// Whether `is` holds for the status that the catalog's leader reported for its catalog
@@ -172,7 +173,7 @@ impl Cluster {
         let survey = &self.0.health.survey;
         let (now, observer) = (Instant::now(), self.0.node);
         let mut reports: Reports = {
-            let mut all = survey.reports.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut all = survey.reports.lock();
             all.retain(|node, (at, _)| {
                 now.saturating_duration_since(*at) < REPORT_TTL && self.0.raft.reachable(*node)
             });
@@ -180,7 +181,7 @@ impl Cluster {
         };
         reports.insert(observer, Arc::new(self.own_report()));
         let (known, time_ms) = (self.known_nodes(), self.0.raft.time_ms());
-        let mut unreachable = survey.unreachable.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut unreachable = survey.unreachable.lock();
         unreachable.retain(|node, _| known.contains_key(node) && !reports.contains_key(node));
         for node in known.into_keys().filter(|node| !reports.contains_key(node)) {
             unreachable.entry(node).or_insert(time_ms);
@@ -212,7 +213,7 @@ impl Cluster {
         self.0.applied.sample(&shards);
         let unreachable = self.known_nodes().into_keys().filter(|it| !self.0.raft.reachable(*it));
         let waiting_moves = self.0.autopilot.lock().waiting.clone();
-        let shortages = self.0.health.shortages().report();
+        let shortages = self.0.health.shortages.lock().report();
         StatusResponse {
             node_id: self.0.node.0,
             version: env!("CARGO_PKG_VERSION").to_owned(),

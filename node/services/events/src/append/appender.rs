@@ -7,13 +7,14 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::mem::take;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, OptionFuture};
 use kontiki_base::{Code, Error, Kind, WriteWindow};
+use kontiki_lock::Mutex;
 use kontiki_raft::Shard;
 use kontiki_shards::leader_read::ReadContext;
 use kontiki_shards::{Admission, Node, ProposeOptions, Routing};
@@ -119,7 +120,7 @@ impl Appenders {
         replica: &Shard,
         partition: PartitionId,
     ) -> mpsc::Sender<Job> {
-        let mut senders = self.0.lock().expect("the lock is not poisoned");
+        let mut senders = self.0.lock();
         let key = (replica.id(), partition);
         if let Some(sender) = senders.get(&key).filter(|sender| !sender.is_closed()) {
             return sender.clone();

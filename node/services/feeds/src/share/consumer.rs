@@ -10,8 +10,8 @@ mod settle;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -21,6 +21,7 @@ use kontiki_queues::{Action, Attachment, Departure, MESSAGES_MAX, Receive, Recip
 use kontiki_shards::boxed;
 use kontiki_state::group::TopicPartition;
 use kontiki_storage::id::TopicId;
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -164,10 +165,6 @@ impl Consumer {
         &self.group
     }
 
-    fn slots(&self) -> MutexGuard<'_, BTreeMap<TopicPartition, Slot>> {
-        self.slots.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Leases records. Returns only the partitions that have records or an error.
     #[boxed]
     pub async fn fetch(
@@ -198,7 +195,7 @@ impl Consumer {
         // a fast one only a part of a response. A stalled backlog delays only one fetch, and
         // one that stays much slower than the others delays none.
         let fastest =
-            self.slots().values().filter(|it| it.is_ready()).map(|it| it.receive_time).min();
+            self.slots.lock().values().filter(|it| it.is_ready()).map(|it| it.receive_time).min();
         let keeps_up =
             |it: &Slot| fastest.is_some_and(|time| it.receive_time <= 4 * time + RECEIVE_JITTER);
         let is_awaited = |it: &Slot| {
@@ -210,8 +207,13 @@ impl Consumer {
         let (_lingering, since) = (self.lingering.lock().await, Instant::now());
         loop {
             let received = self.received.notified();
-            let awaited =
-                self.slots().values().filter(|it| is_awaited(it)).map(|it| it.receive_time).max();
+            let awaited = self
+                .slots
+                .lock()
+                .values()
+                .filter(|it| is_awaited(it))
+                .map(|it| it.receive_time)
+                .max();
             let Some(longest) = awaited else { break };
             let until = since + (2 * longest).max(LINGER_MIN).min(limit);
             if timeout_at(until, received).await.is_err() {
@@ -225,13 +227,13 @@ impl Consumer {
     }
 
     fn has_slot(&self, fetch: &Fetch, selects: impl Fn(&Slot) -> bool) -> bool {
-        self.slots().iter().any(|(at, slot)| selects(slot) && fetch.partitions.contains(at))
+        self.slots.lock().iter().any(|(at, slot)| selects(slot) && fetch.partitions.contains(at))
     }
 
     /// Forgets ended leases, and the partitions that the member no longer reads or holds.
     fn forget_unused(&self, partitions: &BTreeSet<TopicPartition>) {
         let now = Instant::now();
-        self.slots().retain(|at, slot| {
+        self.slots.lock().retain(|at, slot| {
             slot.leases.retain(|_, (_, until)| now < *until);
             partitions.contains(at)
                 || !slot.leases.is_empty()
@@ -243,7 +245,7 @@ impl Consumer {
     fn take(&self, fetch: &Fetch) -> Taken {
         let settings = self.feeds.share_settings(&self.group);
         let is_last = |all: &[Copy]| all.iter().any(|it| settings.is_last(it.message.acquired));
-        let (mut slots, mut taken) = (self.slots(), Vec::new());
+        let (mut slots, mut taken) = (self.slots.lock(), Vec::new());
         let (mut records_left, mut bytes) = (fetch.records_max, 0);
         let turn = 1 + slots.values().map(|slot| slot.turn).max().unwrap_or(0);
         let ready =
@@ -298,7 +300,7 @@ impl Consumer {
 
     /// Starts the receives of idle partitions.
     fn start_receives(self: &Arc<Self>, fetch: &Fetch, until: Instant) {
-        let (mut slots, now) = (self.slots(), Instant::now());
+        let (mut slots, now) = (self.slots.lock(), Instant::now());
         let busy = slots.values().filter(|slot| slot.is_busy).count();
         let wait = until.saturating_duration_since(now).min(RECEIVE_WAIT_MAX);
         // A slow member would return the messages of more partitions than a response has records.
@@ -347,7 +349,7 @@ impl Consumer {
             sleep(FAILURE_DELAY).await;
         }
         let (since, is_busy) = (Instant::now(), received.as_ref().is_ok_and(|it| !it.is_empty()));
-        if let Some(slot) = self.slots().get_mut(&at) {
+        if let Some(slot) = self.slots.lock().get_mut(&at) {
             let is_full = received.as_ref().is_ok_and(|it| it.len() == max);
             slot.is_busy = is_busy;
             slot.has_backlog = is_full && max > 1;
@@ -376,7 +378,7 @@ impl Consumer {
 
     /// Returns the messages that have waited for a fetch since `latest` or longer to their queue.
     async fn return_untaken(&self, at: TopicPartition, latest: Instant) {
-        let untaken = self.slots().get_mut(&at).and_then(|slot| {
+        let untaken = self.slots.lock().get_mut(&at).and_then(|slot| {
             let Phase::Received(copies, since) = &mut slot.phase else { return None };
             let copies = (*since <= latest).then(|| std::mem::take(copies))?;
             (slot.phase, slot.is_left_out) = (Phase::Idle, true);
@@ -402,7 +404,7 @@ impl Consumer {
         wait: Duration,
     ) -> Result<Vec<Copy>, Error> {
         let (plan, id) = self.feeds.prepare_share(&self.group, at).await?;
-        let attachment = self.slots().get_mut(&at).map(|slot| {
+        let attachment = self.slots.lock().get_mut(&at).map(|slot| {
             slot.topic.clone_from(&plan.topic);
             // A reset replaces the queue.
             slot.attachment.take_if(|(known, _)| *known != id);
@@ -475,7 +477,7 @@ impl Consumer {
             }
             kept += 1;
         }
-        if let Some(slot) = self.slots().get_mut(&at) {
+        if let Some(slot) = self.slots.lock().get_mut(&at) {
             let next = copies.get(kept).or(copies.last()).map(|it| it.message.acquired);
             slot.is_isolating = next.is_some_and(|it| settings.batch_max(it, MESSAGES_MAX) == 1);
             if kept < copies.len() {
@@ -495,7 +497,7 @@ impl Consumer {
             self.return_unsent(&consumer, unsent).await;
             detach(Arc::clone(&self.feeds), consumer).await;
         };
-        let slots = std::mem::take(&mut *self.slots());
+        let slots = std::mem::take(&mut *self.slots.lock());
         join_all(Vec::from_iter(slots.into_values().map(close))).await;
     }
 }
@@ -508,7 +510,7 @@ impl Drop for Consumer {
         if Handle::try_current().is_err() {
             return;
         }
-        for (_, consumer) in self.slots().values_mut().filter_map(|it| it.attachment.take()) {
+        for (_, consumer) in self.slots.lock().values_mut().filter_map(|it| it.attachment.take()) {
             self.feeds.node.spawn("share detach", detach(Arc::clone(&self.feeds), consumer));
         }
     }

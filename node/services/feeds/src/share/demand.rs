@@ -5,7 +5,7 @@
 //! receive repeats within a second.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -16,6 +16,7 @@ use kontiki_shards::wire::call;
 use kontiki_shards::{boxed, is_ready_leader};
 use kontiki_state::catalog::{SharePartition, Subscription};
 use kontiki_storage::id::{PartitionId, ShardId, SubscriptionId};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
@@ -44,19 +45,15 @@ type Signals = BTreeMap<SubscriptionId, watch::Sender<Instant>>;
 pub(crate) struct Demands(Mutex<Signals>);
 
 impl Demands {
-    fn lock(&self) -> MutexGuard<'_, Signals> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn watch(&self, feed: SubscriptionId) -> watch::Receiver<Instant> {
-        self.lock().entry(feed).or_insert_with(|| watch::Sender::new(Instant::now())).subscribe()
+        self.0.lock().entry(feed).or_insert_with(|| watch::Sender::new(Instant::now())).subscribe()
     }
 }
 
 impl Feeds {
     /// Handles a signal that a member waits for the records of a feed, on the partition's leader.
     pub fn serve_demand(&self, feed: SubscriptionId) {
-        let (mut all, until) = (self.demands.lock(), Instant::now() + DURATION);
+        let (mut all, until) = (self.demands.0.lock(), Instant::now() + DURATION);
         all.entry(feed).or_insert_with(|| watch::Sender::new(until)).send_replace(until);
     }
 
@@ -111,7 +108,7 @@ pub(crate) async fn run(service: &Arc<Feeds>) {
     loop {
         sleep(pause).await;
         let started = Instant::now();
-        service.demands.lock().retain(|_, it| !it.is_closed() || started < *it.borrow());
+        service.demands.0.lock().retain(|_, it| !it.is_closed() || started < *it.borrow());
         let shards: BTreeSet<ShardId> = node.led_shards().iter().map(Shard::id).collect();
         let led: BTreeMap<PartitionId, Subscription> = node.catalog.read(|catalog| {
             let with_queue = |row: &Subscription| {

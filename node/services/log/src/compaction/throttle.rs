@@ -1,8 +1,9 @@
 //! Limits the time that sweeps spend working, so that they leave the processor to clients.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// A sweep yields to other tasks after working for this long.
@@ -42,7 +43,7 @@ impl Throttle {
     pub(super) async fn pause(&mut self) {
         let cost = self.slice_start.elapsed() * 100 / self.busy_percent;
         let resume_at = {
-            let mut resume_at = self.resume_at.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut resume_at = self.resume_at.lock();
             *resume_at = self.slice_start.max(*resume_at) + cost;
             *resume_at
         };

@@ -5,13 +5,14 @@
 //! [`ReaderOutput::next`] is polled, so at most one response is buffered.
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{AbortHandle, Aborted, BoxFuture, abortable};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use kontiki_base::options::bounds;
 use kontiki_base::{Error, Kind};
+use kontiki_lock::Mutex;
 use kontiki_shards::Routing;
 use kontiki_shards::wire::{Fetch, FetchPart};
 use kontiki_storage::id::{PartitionId, ShardId};
@@ -203,12 +204,6 @@ impl ReaderState {
     }
 }
 
-impl Shared {
-    fn state(&self) -> MutexGuard<'_, ReaderState> {
-        self.state.lock().expect("the lock is not poisoned")
-    }
-}
-
 impl ReaderControl {
     /// Starts reading a partition, or seeks to a new offset if it is already open.
     ///
@@ -221,14 +216,14 @@ impl ReaderControl {
         let FetchPartition { topic, partition, offset, max_bytes: _ } = partition;
         let open = Cursor { topic, partition, offset, max_bytes, isolation: self.isolation };
         let limit = self.log.node.options.fetch.stream_partitions_max;
-        self.shared.state().open(open, limit)?;
+        self.shared.state.lock().open(open, limit)?;
         self.shared.changed.notify_one();
         Ok(())
     }
 
     /// Stops reading a partition.
     pub fn close(&self, topic: &str, partition: u32) {
-        self.shared.state().close(topic.to_owned(), partition);
+        self.shared.state.lock().close(topic.to_owned(), partition);
     }
 
     /// Grants credit for this many more bytes.
@@ -236,7 +231,7 @@ impl ReaderControl {
     /// # Errors
     /// Fails if the total credit would exceed [`bounds::CREDIT_BYTES_MAX`].
     pub fn credit(&self, bytes: u32) -> Result<(), Error> {
-        self.shared.state().add_credit(bytes)?;
+        self.shared.state.lock().add_credit(bytes)?;
         self.shared.changed.notify_one();
         Ok(())
     }
@@ -244,7 +239,7 @@ impl ReaderControl {
 
 impl Drop for ReaderControl {
     fn drop(&mut self) {
-        self.shared.state().closed = true;
+        self.shared.state.lock().closed = true;
         self.shared.changed.notify_one();
     }
 }
@@ -268,7 +263,7 @@ impl ReaderOutput {
         tokio::pin!(stopped);
         loop {
             self.start_requests();
-            if self.shared.state().closed || log.node.is_stopping() {
+            if self.shared.state.lock().closed || log.node.is_stopping() {
                 return None;
             }
             tokio::select! {
@@ -294,7 +289,7 @@ impl ReaderOutput {
     /// Starts the next read if none is in flight, and a long poll for each partition that has been
     /// read to its end.
     fn start_requests(&mut self) {
-        let mut state = self.shared.state();
+        let mut state = self.shared.state.lock();
         if self.reading.is_none() {
             let message_bytes =
                 self.log.node.memory.read_size(self.log.node.options.fetch.stream_message_bytes);
@@ -322,7 +317,7 @@ impl ReaderOutput {
             Ok(fetched) => fetched,
             Err(error) => return self.handle_error(cursor_id, error),
         };
-        let mut state = self.shared.state();
+        let mut state = self.shared.state.lock();
         // Discard the result if the partition was closed or reopened meanwhile.
         let open = state.open.get(&cursor_id)?.clone();
         let used = state.deliver(cursor_id, &fetched);
@@ -342,10 +337,10 @@ impl ReaderOutput {
         &mut self,
         ProbeResult { cursor_id, outcome }: ProbeResult,
     ) -> Option<(FetchedPartition, u32)> {
-        self.shared.state().probes.remove(&cursor_id);
+        self.shared.state.lock().probes.remove(&cursor_id);
         match outcome {
             Ok(fetched) => {
-                self.shared.state().advance(cursor_id, &fetched);
+                self.shared.state.lock().advance(cursor_id, &fetched);
                 None
             }
             Err(error) => self.handle_error(cursor_id, error),
@@ -355,7 +350,7 @@ impl ReaderOutput {
     /// Schedules a retry after a transient error. Otherwise closes the partition and returns the
     /// error.
     fn handle_error(&mut self, cursor_id: u64, error: Error) -> Option<(FetchedPartition, u32)> {
-        let mut state = self.shared.state();
+        let mut state = self.shared.state.lock();
         if error.is_retryable() {
             let open = state.open.get(&cursor_id)?.clone();
             tracing::debug!(%error, topic = open.topic, "retrying streaming fetch");

@@ -6,9 +6,10 @@
 //! Memory: one batch per partition. A full one is proposed at once, so that an overloaded shard's
 //! backlog waits in the router, which drops the writes that expire.
 
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 
 use kontiki_base::{Claim, Error, Options};
+use kontiki_lock::MutexGuard;
 use kontiki_records::BatchBuilder;
 use kontiki_shards::batcher::{BatchItem, BatchedCall, Batcher, Response, Size, Window};
 use kontiki_shards::{Admission, PartitionLocation, ProposeOptions, Router, Routing};
@@ -138,7 +139,7 @@ impl Log {
     fn lock_order(&self, location: PartitionLocation) -> MutexGuard<'_, ()> {
         let stripe = location.partition.0 % self.batch_order.len() as u64;
         let lock = &self.batch_order[usize::try_from(stripe).expect("it is an index")];
-        lock.lock().expect("nothing panics under this lock")
+        lock.lock()
     }
 
     /// Proposes writes in as few batches as possible, and passes the task of each to `started`.

@@ -3,7 +3,6 @@
 //! stay on a follower after an error, and only the leader may make a client reset its offset.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,6 +12,7 @@ use kontiki_shards::Routing;
 use kontiki_shards::leader_read::{ReadContext, ReadOutput};
 use kontiki_shards::wire::{Fetch, FetchedPart, PeerRequest as _, call};
 use kontiki_storage::id::ShardId;
+use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
 use crate::Log;
@@ -31,13 +31,9 @@ const READ_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) struct Followers(Mutex<HashMap<ShardId, (Instant, bool)>>);
 
 impl Followers {
-    fn lock(&self) -> MutexGuard<'_, HashMap<ShardId, (Instant, bool)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Checks that the replica keeps up with its leader.
     pub(super) async fn check(&self, reading: &ReadContext<'_>) -> Result<(), Error> {
-        let known = self.lock().get(&reading.replica.id()).copied();
+        let known = self.0.lock().get(&reading.replica.id()).copied();
         match known {
             _ if reading.replica.has_failed() || reading.replica.is_withdrawn() => {
                 Err(not_leader(reading.replica))
@@ -53,7 +49,7 @@ impl Followers {
         let (now, replica) = (Instant::now(), reading.replica);
         let deadline = reading.deadline.min(now + CATCH_UP_TIMEOUT);
         let has_caught_up = reading.node.catches_up(replica, deadline).await;
-        self.lock().insert(replica.id(), (Instant::now(), has_caught_up));
+        self.0.lock().insert(replica.id(), (Instant::now(), has_caught_up));
         if has_caught_up { Ok(()) } else { Err(not_leader(replica)) }
     }
 }

@@ -10,10 +10,10 @@
 //! Memory: about 100 bytes per attached subscription.
 
 use std::collections::HashMap;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use kontiki_base::{Code, Error, Kind};
+use kontiki_lock::Mutex;
 use kontiki_shards::wire::{Attach, AttachAction, AttachResponse};
 use tokio::time::Instant;
 
@@ -53,8 +53,8 @@ impl Attachments {
         drop(self.lock(term, now));
     }
 
-    fn lock(&self, term: u64, now: Instant) -> std::sync::MutexGuard<'_, AttachState> {
-        let mut state = self.state.lock().expect("the lock is not poisoned");
+    fn lock(&self, term: u64, now: Instant) -> kontiki_lock::MutexGuard<'_, AttachState> {
+        let mut state = self.state.lock();
         if state.leadership.is_none_or(|(known, _)| known != term) {
             let leadership = Some((term, now + self.ttl));
             *state = AttachState { leadership, ..AttachState::default() };

@@ -1,10 +1,10 @@
 //! Compiles subscription filters and caches the result.
 
 use std::collections::HashMap;
-use std::sync::Mutex;
 
 use kontiki_base::{Code, Error, Kind};
 use kontiki_filter::Filter;
+use kontiki_lock::Mutex;
 use kontiki_state::filter::FilterText;
 
 /// Compiles a filter.
@@ -41,21 +41,17 @@ impl FilterCache {
             recent.insert(text, filter.clone());
             Some(filter)
         };
-        if let Some(filter) = lookup(&mut self.lock()) {
+        if let Some(filter) = lookup(&mut self.generations.lock()) {
             return Ok(filter);
         }
         let filter = compile(text)?;
-        let mut generations = self.lock();
+        let mut generations = self.generations.lock();
         let [recent, older] = &mut *generations;
         recent.insert(text.clone(), filter.clone());
         if recent.len() >= self.limit.div_ceil(2) {
             *older = std::mem::take(recent);
         }
         Ok(filter)
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, [HashMap<FilterText, Filter>; 2]> {
-        self.generations.lock().expect("the lock is not poisoned")
     }
 }
 
@@ -75,7 +71,7 @@ mod tests {
         for number in 0..100 {
             filters.get_or_compile(&text(0)).expect("the filter compiles");
             filters.get_or_compile(&text(number)).expect("the filter compiles");
-            let [recent, older] = &*filters.lock();
+            let [recent, older] = &*filters.generations.lock();
             assert!(recent.contains_key(&text(0)) || older.contains_key(&text(0)));
             assert!(recent.len() + older.len() <= 8);
         }

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use kontiki_base::discards;
@@ -15,6 +15,7 @@ use kontiki_shards::{Node, is_ready_leader};
 use kontiki_state::partition::{PartitionState, PositionKey, read};
 use kontiki_storage::Error;
 use kontiki_storage::id::{PartitionId, ShardId, SubscriptionId};
+use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use tokio::time::Instant;
@@ -78,12 +79,6 @@ pub(crate) struct LagCache {
     attached: Mutex<BTreeSet<String>>,
 }
 
-impl LagCache {
-    fn lock(&self) -> MutexGuard<'_, ByShard> {
-        self.found.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 /// Returns the time between the starts of two measurements of `positions` partitions. It does not
 /// depend on how long they take, because a wait for a slow node or disk is no load.
 pub fn lag_interval(node: &Node, positions: usize) -> Duration {
@@ -107,15 +102,15 @@ pub(crate) async fn run(log: &Arc<Log>) {
             found = log.node.for_each_led_shard(|shard| scan_shard(log, shard)).await;
         }
         let positions = found.values().flat_map(BTreeMap::values).map(|lag| lag.positions).sum();
-        *log.lags.lock() = found;
-        *log.lags.measured_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(started);
+        *log.lags.found.lock() = found;
+        *log.lags.measured_at.lock() = Some(started);
         log.readers.forget_stopped();
         let mut attached = BTreeSet::new();
         if local_lags(log).len() > log.node.options.subscribe.gauges_max {
             let (open, _) = log.open_on_all_nodes().await;
             attached.extend(open.into_iter().map(|open| open.name));
         }
-        *log.lags.attached.lock().unwrap_or_else(PoisonError::into_inner) = attached;
+        *log.lags.attached.lock() = attached;
         let interval = lag_interval(&log.node, positions);
         tokio::time::sleep(lag_pause(&log.node, interval, started.elapsed())).await;
     }
@@ -196,7 +191,7 @@ async fn scan_page(
 /// leads.
 pub(crate) fn local_lags(log: &Log) -> BTreeMap<SubscriptionId, SubscriptionLag> {
     let mut all: BTreeMap<SubscriptionId, SubscriptionLag> = BTreeMap::new();
-    for (shard, found) in log.lags.lock().iter() {
+    for (shard, found) in log.lags.found.lock().iter() {
         // Skip shards that this node no longer leads: their new leader reports them.
         if log.node.raft.shard(*shard).is_some_and(|shard| is_ready_leader(&shard)) {
             found.iter().for_each(|(id, lag)| all.entry(*id).or_default().add(*lag));
@@ -233,7 +228,7 @@ impl LagCollector {
     /// Subscriptions with a consumer come first, by descending lag, then the others by most recent
     /// commit.
     fn samples(log: &Log) -> (Vec<(String, [u64; 3])>, usize) {
-        let measured_at = *log.lags.measured_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let measured_at = *log.lags.measured_at.lock();
         let found = local_lags(log);
         if measured_at.is_none_or(|at| at.elapsed() > LAG_AGE_MAX) {
             return (Vec::new(), found.len());
@@ -242,7 +237,7 @@ impl LagCollector {
             let name = |id: SubscriptionId| catalog.subscription(id).map(|row| row.name.clone());
             found.into_iter().filter_map(|(id, lag)| Some((name(id)?, lag))).collect()
         });
-        let attached = log.lags.attached.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let attached = log.lags.attached.lock().clone();
         let max = log.node.options.subscribe.gauges_max;
         let omitted = all.len().saturating_sub(max);
         let exported = top(all, max, |name, lag| {

@@ -4,9 +4,9 @@
 //! Memory: about 100 bytes for each partition of a subscription that is being read.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use kontiki_state::partition::{ExpiredRange, PartitionState, Position, PositionKey};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use crate::Log;
@@ -30,13 +30,13 @@ pub(crate) struct Readers([Mutex<Stripe>; 32]);
 impl Readers {
     fn lock(&self, key: PositionKey) -> MutexGuard<'_, Stripe> {
         let byte = (key.partition.0 ^ key.subscription.0.rotate_left(2)).to_le_bytes()[0];
-        self.0[usize::from(byte) % self.0.len()].lock().unwrap_or_else(PoisonError::into_inner)
+        self.0[usize::from(byte) % self.0.len()].lock()
     }
 
     pub(super) fn forget_stopped(&self) {
         let now = Instant::now();
         for stripe in &self.0 {
-            stripe.lock().unwrap_or_else(PoisonError::into_inner).retain(|_, it| now < it.until);
+            stripe.lock().retain(|_, it| now < it.until);
         }
     }
 

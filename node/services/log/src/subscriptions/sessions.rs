@@ -1,11 +1,12 @@
 //! Registry of the subscriptions that are open on this node.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 
 use kontiki_base::Error;
 use kontiki_base::discards::{Discards, Reason};
+use kontiki_lock::Mutex;
 use kontiki_proto::node::subscriptions_response;
 use kontiki_state::filter::{FilterText, Language, PatternSyntax};
 
@@ -98,7 +99,7 @@ impl Sessions {
         limit: usize,
         retry_after_ms: u32,
     ) -> Result<Session, Error> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if state.open.len() >= limit {
             return Err(Error::throttled("broker.subscribe.open_max", limit, retry_after_ms));
         }
@@ -119,7 +120,7 @@ impl Sessions {
 
     /// Returns all open subscriptions with their current counts.
     pub(crate) fn all(&self) -> Vec<OpenSubscription> {
-        let state = self.lock();
+        let state = self.state.lock();
         let with_counts = |(open, counters): &(OpenSubscription, Arc<Counters>)| OpenSubscription {
             counts: MatchCounts {
                 matched: counters.matched.load(Ordering::Relaxed),
@@ -133,13 +134,9 @@ impl Sessions {
 
     /// Returns the names of the open durable subscriptions.
     pub(crate) fn names(&self) -> Vec<String> {
-        let state = self.lock();
+        let state = self.state.lock();
         let names = state.open.values().map(|(open, _)| &open.name);
         names.filter(|name| !name.is_empty()).cloned().collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, SessionTable> {
-        self.state.lock().expect("nothing panics under this lock")
     }
 }
 
@@ -162,7 +159,7 @@ impl Session {
 
 impl Drop for Session {
     fn drop(&mut self) {
-        self.sessions.lock().open.remove(&self.number);
+        self.sessions.state.lock().open.remove(&self.number);
         self.sessions.metrics.open.dec();
     }
 }

@@ -4,7 +4,6 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
-use std::sync::PoisonError;
 use std::time::Duration;
 
 use kontiki_base::NameFilter;
@@ -141,7 +140,7 @@ pub(super) fn from_sample(
     flows: &HashMap<u64, Throughput>,
 ) -> Vec<GroupActivity> {
     let readers = readers(monitoring, sample);
-    let mut progress = monitoring.sampler.progress.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut progress = monitoring.sampler.progress.lock();
     progress.begin(sample.at);
     let activity = |report: &Group| {
         let topics: Vec<TopicLag> = monitoring.node.catalog.read(|catalog| {

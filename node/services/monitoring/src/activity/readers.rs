@@ -6,9 +6,10 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use kontiki_proto::node::activity_part::Reader;
+use parking_lot::Mutex;
 
 use crate::state::Monitoring;
 
@@ -19,10 +20,6 @@ const GROUP_BYTES_MAX: usize = 1_024;
 const STRIPES: usize = 32;
 /// Each report forgets the closed connections. Between two, a stripe can note this many.
 const CONNECTIONS_MAX: usize = 4_096;
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// How a client has used a group. A later variant replaces an earlier one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -102,11 +99,11 @@ impl LocalReaders {
     /// Updates the connection from `address`. Other connections do not wait for `change`.
     pub fn note(&self, address: Option<SocketAddr>, change: impl FnOnce(&mut Connection)) {
         let Some(address) = address else { return };
-        let mut all = lock(self.stripe(address));
+        let mut all = self.stripe(address).lock();
         if all.len() < CONNECTIONS_MAX || all.contains_key(&address) {
             let connection = Arc::clone(all.entry(address).or_default());
             drop(all);
-            change(&mut lock(&connection));
+            change(&mut connection.lock());
         }
     }
 }
@@ -114,13 +111,13 @@ impl LocalReaders {
 /// Returns this node's open connections, and forgets the others.
 pub(super) fn report(monitoring: &Monitoring) -> Vec<Reader> {
     // A connection that opens after this copy is not mistaken for a closed one.
-    let noted: Vec<_> = monitoring.readers.0.iter().flat_map(|it| lock(it).clone()).collect();
+    let noted: Vec<_> = monitoring.readers.0.iter().flat_map(|it| it.lock().clone()).collect();
     let mut clients = monitoring.connections.get().map(|it| it.clients()).unwrap_or_default();
     let mut reports = Vec::new();
     for (address, connection) in noted {
         match clients.remove(&address.to_string()) {
-            Some(client) => reports.push(lock(&connection).report(monitoring, client)),
-            None => _ = lock(monitoring.readers.stripe(address)).remove(&address),
+            Some(client) => reports.push(connection.lock().report(monitoring, client)),
+            None => _ = monitoring.readers.stripe(address).lock().remove(&address),
         }
     }
     reports

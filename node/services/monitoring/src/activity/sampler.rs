@@ -1,9 +1,10 @@
 //! Collects a node's activity statistics periodically while clients ask for them. If collecting is
 //! slow, it runs less often, to limit CPU use.
 
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
@@ -71,7 +72,7 @@ impl Sampler {
 
     /// Calls `access` with the locked history; `None` if the node records none.
     pub fn with_history<T>(&self, access: impl FnOnce(&mut Store) -> T) -> Option<T> {
-        let mut store = self.history.get()?.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut store = self.history.get()?.lock();
         Some(access(&mut store))
     }
 
@@ -80,14 +81,10 @@ impl Sampler {
         self.wakeup.notify_waiters();
     }
 
-    fn lock(&self) -> MutexGuard<'_, SamplerState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Marks sampling as stopped if no client has asked for statistics recently. Returns whether it
     /// stopped.
     fn stop_if_idle(&self) -> bool {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.running = state.last_request.elapsed() < IDLE_TIMEOUT;
         if !state.running {
             self.latest.send_replace(None);
@@ -101,7 +98,7 @@ impl Monitoring {
     pub async fn activity(self: &Arc<Self>) -> Arc<Activity> {
         let mut latest = self.sampler.latest.subscribe();
         let should_start = {
-            let mut state = self.sampler.lock();
+            let mut state = self.sampler.state.lock();
             state.last_request = Instant::now();
             !std::mem::replace(&mut state.running, true)
         };

@@ -1,7 +1,6 @@
 //! The lag of share groups: the records in their queues, and those that are not copied yet.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::PoisonError;
 use std::time::Duration;
 
 use kontiki_state::catalog::SharePartition;
@@ -52,7 +51,7 @@ pub(super) fn add_lag(
             backlog.unfetched = backlog.unfetched.max((time, at.partition));
         }
     }
-    let mut progress = monitoring.sampler.progress.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut progress = monitoring.sampler.progress.lock();
     for ((name, topic, id), Backlog { lag, stalled, unfetched }) in backlogs {
         let Ok(group) = activity.groups.binary_search_by(|it| it.group.cmp(&name)) else {
             continue;

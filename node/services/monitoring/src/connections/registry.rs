@@ -4,12 +4,13 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 
 use futures_util::FutureExt as _;
 use kontiki_access::Principal;
 use kontiki_proto::node::ClientConnection;
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -56,10 +57,6 @@ pub struct Registration {
 }
 
 impl ConnectionRegistry {
-    fn lock(&self) -> MutexGuard<'_, Entries> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Adds a connection from `address`.
     #[must_use]
     pub fn register(
@@ -69,7 +66,7 @@ impl ConnectionRegistry {
         is_encrypted: bool,
     ) -> Registration {
         let (address, (sender, receiver)) = (address.to_string(), oneshot::channel());
-        let mut entries = self.lock();
+        let mut entries = self.0.lock();
         entries.last_id += 1;
         let record = Arc::new(ConnectionRecord {
             id: entries.last_id,
@@ -87,7 +84,7 @@ impl ConnectionRegistry {
     }
 
     pub(super) fn records(&self) -> Vec<Arc<ConnectionRecord>> {
-        self.lock().open.values().map(|entry| Arc::clone(&entry.record)).collect()
+        self.0.lock().open.values().map(|entry| Arc::clone(&entry.record)).collect()
     }
 
     /// Returns the protocol and client name of each connection, by its address.
@@ -99,7 +96,7 @@ impl ConnectionRegistry {
     /// Tells a connection to close, and returns whether it was open. The address must match too,
     /// because ids start again when the node restarts.
     pub(super) fn close(&self, id: u64, address: &str) -> bool {
-        let mut entries = self.lock();
+        let mut entries = self.0.lock();
         let entry = entries.open.get_mut(&id).filter(|entry| entry.record.address == address);
         entry.and_then(|entry| entry.close.take()).is_some_and(|close| close.send(()).is_ok())
     }
@@ -182,6 +179,6 @@ impl Registration {
 
 impl Drop for Registration {
     fn drop(&mut self) {
-        self.registry.lock().open.remove(&self.record.id);
+        self.registry.0.lock().open.remove(&self.record.id);
     }
 }

@@ -6,9 +6,10 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use kontiki_access::Kind;
+use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _};
 use prometheus_client::metrics::MetricType;
@@ -53,14 +54,10 @@ impl State {
 }
 
 impl LatestFindings {
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns the findings in `activity` that a query selects, without their clients.
     pub fn select(&self, activity: &VisibleActivity, query: &Query<'_>) -> Diagnosis {
         let all = find_all(activity, query);
-        Diagnosis { is_complete: activity.is_complete(), ..self.lock().limit(all, query.limit) }
+        Diagnosis { is_complete: activity.is_complete(), ..self.0.lock().limit(all, query.limit) }
     }
 
     pub(crate) fn publish(&self, activity: &VisibleActivity) {
@@ -68,7 +65,7 @@ impl LatestFindings {
         let mut all = find_all(activity, &query);
         // Each transaction would start a new series. The age of the oldest has its own metric.
         all.retain(|it| it.symptom.kind.object() != Kind::Transaction);
-        let (mut state, mut next) = (self.lock(), State::default());
+        let (mut state, mut next) = (self.0.lock(), State::default());
         // An election must not resolve an alert.
         all.extend(state.exported.iter().filter(|it| is_unreported(&activity.all, it)).cloned());
         for finding in &all {
@@ -102,7 +99,7 @@ impl Collector for LatestFindings {
         let help = "Messages or records that a finding affects, for up to 20 objects of each kind";
         let mut family =
             encoder.encode_descriptor("broker_finding", help, None, MetricType::Gauge)?;
-        for Finding { name, symptom, .. } in &self.lock().exported {
+        for Finding { name, symptom, .. } in &self.0.lock().exported {
             let labels = [("kind", symptom.kind.name()), ("name", name.as_str())];
             ConstGauge::new(symptom.count).encode(family.encode_family(&labels)?)?;
         }

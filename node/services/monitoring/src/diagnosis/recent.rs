@@ -9,11 +9,12 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use kontiki_access::Kind;
 use kontiki_proto::node::activity_part::Client;
 use kontiki_queues::{Attachment, polling_key};
+use parking_lot::Mutex;
 
 const CLIENTS_MAX: usize = 16;
 const OBJECTS_MAX: usize = 2_048;
@@ -127,7 +128,7 @@ impl RecentClients {
             return;
         }
         let entry = || Entry { name: name.to_owned(), address, protocol, attachment, seen_ms };
-        let mut kinds = self.kinds.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kinds = self.kinds.lock();
         let objects = kinds.entry(kind).or_default();
         let Some(all) = objects.clients.get_mut(object) else {
             if objects.added == OBJECTS_MAX {
@@ -156,7 +157,7 @@ impl RecentClients {
     }
 
     pub(super) fn report(&self, kind: Kind, object: &str) -> Vec<Client> {
-        let kinds = self.kinds.lock().unwrap_or_else(PoisonError::into_inner);
+        let kinds = self.kinds.lock();
         let all = kinds.get(&kind).and_then(|objects| objects.clients.get(object));
         all.into_iter().flatten().map(Entry::report).collect()
     }
@@ -191,6 +192,6 @@ mod tests {
         let kept = recent.report(Kind::Queue, "q");
         assert_eq!(kept.len(), CLIENTS_MAX + 1);
         assert!(["connected", "99"].iter().all(|name| kept.iter().any(|it| it.name == *name)));
-        assert!(recent.kinds.lock().unwrap()[&Kind::Queue].clients.len() <= 2 * OBJECTS_MAX + 1);
+        assert!(recent.kinds.lock()[&Kind::Queue].clients.len() <= 2 * OBJECTS_MAX + 1);
     }
 }

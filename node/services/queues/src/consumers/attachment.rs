@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use kontiki_lock::{Mutex, MutexGuard};
 use kontiki_shards::Node;
 use kontiki_shards::PartitionLocation;
 use kontiki_state::catalog::Topic;
@@ -127,7 +128,7 @@ impl Attachment {
     }
 
     pub(crate) fn credit(&self) -> MutexGuard<'_, CreditState> {
-        self.credit.lock().expect("nothing panics under this lock")
+        self.credit.lock()
     }
 
     /// Makes the next request return the leases of a canceled receive. True if there was one.
@@ -143,7 +144,7 @@ impl Attachment {
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, AttachmentState> {
-        self.state.lock().expect("nothing panics under this lock")
+        self.state.lock()
     }
 }
 
@@ -168,7 +169,7 @@ impl Attachments {
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, ByShard> {
-        self.all.lock().expect("nothing panics under this lock")
+        self.all.lock()
     }
 
     pub(super) fn remove(&self, key: u64) {

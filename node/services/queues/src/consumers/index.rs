@@ -4,8 +4,8 @@
 //! Memory: about 200 bytes per consumer.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 
+use kontiki_lock::Mutex;
 use kontiki_state::mutant::{self, Mutant};
 use kontiki_state::queue::{ConsumerRow, Queues};
 use kontiki_storage::id::{PartitionId, ShardId};
@@ -247,7 +247,7 @@ pub struct ConsumerIndex(Mutex<BTreeMap<ShardId, ShardConsumers>>);
 impl ConsumerIndex {
     /// Calls `access` with the consumers of a shard, under a lock that `apply` needs too.
     pub fn with<T>(&self, shard: ShardId, access: impl FnOnce(&mut ShardConsumers) -> T) -> T {
-        access(self.0.lock().expect("nothing panics under this lock").entry(shard).or_default())
+        access(self.0.lock().entry(shard).or_default())
     }
 }
 

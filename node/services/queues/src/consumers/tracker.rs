@@ -1,9 +1,10 @@
 //! The registries of all queues that this node leads.
 
 use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 
+use kontiki_lock::{Mutex, MutexGuard};
 use kontiki_state::queue::QueueSettings;
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::sync::Notify;
@@ -49,7 +50,7 @@ impl ConsumerTracker {
 
     /// Locks the consumer state, even if it is from an earlier Raft term.
     pub fn lock(&self) -> MutexGuard<'_, ConsumerRegistry> {
-        self.registry.lock().expect("nothing panics under this lock")
+        self.registry.lock()
     }
 
     /// Applies the queue's current settings. If the rules for consumers changed, requests a check
@@ -73,7 +74,7 @@ impl ConsumerTracker {
     /// arrives, and when one leaves.
     pub fn wake(&self) {
         if self.is_watched() {
-            self.woken.queues.lock().expect("nothing panics under this lock").insert(self.queue);
+            self.woken.queues.lock().insert(self.queue);
         }
         if self.expires.load(Ordering::Relaxed) {
             self.woken.expiring.notify_one();
@@ -94,7 +95,7 @@ impl Consumers {
         shard: ShardId,
         term: u64,
     ) -> Arc<ConsumerTracker> {
-        let mut all = self.0.lock().expect("nothing panics under this lock");
+        let mut all = self.0.lock();
         let tracker = all.entry(queue).or_insert_with(|| {
             let registry = Mutex::new(ConsumerRegistry::new(term, Instant::now()));
             let woken = Arc::clone(&self.1);
@@ -125,7 +126,7 @@ impl Consumers {
 
     /// Returns the object that tracks a queue's consumers, if there is one.
     pub fn tracker(&self, queue: PartitionId) -> Option<Arc<ConsumerTracker>> {
-        self.0.lock().expect("nothing panics under this lock").get(&queue).cloned()
+        self.0.lock().get(&queue).cloned()
     }
 
     /// Like [`tracker`](Self::tracker), unless it belongs to another shard because of a move.
@@ -136,7 +137,7 @@ impl Consumers {
     /// Returns the queues that [requested a consumer check](ConsumerTracker::wake) since the last
     /// call.
     pub fn take_woken(&self) -> BTreeSet<PartitionId> {
-        std::mem::take(&mut *self.1.queues.lock().expect("nothing panics under this lock"))
+        std::mem::take(&mut *self.1.queues.lock())
     }
 
     /// Waits until a queue with `expires_ms` has requested a check.
@@ -148,7 +149,7 @@ impl Consumers {
     /// evicts timed-out consumers from the queues that have no periodic check.
     pub fn prune(&self, leads: impl Fn(ShardId) -> bool) {
         let now = Instant::now();
-        let mut all = self.0.lock().expect("nothing panics under this lock");
+        let mut all = self.0.lock();
         all.retain(|_, one| {
             // If the tracker has another reference, the task that serves the queue's receive
             // requests still uses it.
@@ -159,7 +160,7 @@ impl Consumers {
             if one.is_watched() {
                 return true;
             }
-            let Ok(mut registry) = one.registry.try_lock() else { return true };
+            let Some(mut registry) = one.registry.try_lock() else { return true };
             registry.evict(now);
             last_used || !registry.is_disposable()
         });
@@ -167,11 +168,11 @@ impl Consumers {
 
     /// Returns all queues whose consumers are tracked.
     pub fn queues(&self) -> Vec<PartitionId> {
-        self.0.lock().expect("nothing panics under this lock").keys().copied().collect()
+        self.0.lock().keys().copied().collect()
     }
 
     /// Forgets the consumers of a deleted queue.
     pub fn remove(&self, queue: PartitionId) {
-        self.0.lock().expect("nothing panics under this lock").remove(&queue);
+        self.0.lock().remove(&queue);
     }
 }

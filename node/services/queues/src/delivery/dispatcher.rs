@@ -11,9 +11,10 @@ mod task;
 use std::collections::HashMap;
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use kontiki_base::Error;
+use kontiki_lock::{Mutex, MutexGuard};
 use kontiki_raft::{Applied, ProposeError, Sequence, Shard, Timing};
 use kontiki_shards::Node;
 use kontiki_shards::outbox::Flow;
@@ -41,12 +42,8 @@ pub(crate) struct Dispatchers(Mutex<DispatcherMap>);
 type DispatcherMap = HashMap<PartitionId, Arc<Dispatcher>>;
 
 impl Dispatchers {
-    fn lock(&self) -> MutexGuard<'_, DispatcherMap> {
-        self.0.lock().expect("nothing panics under this lock")
-    }
-
     pub(crate) fn get(&self, queue: PartitionId) -> Option<Arc<Dispatcher>> {
-        self.lock().get(&queue).cloned()
+        self.0.lock().get(&queue).cloned()
     }
 
     /// Gives a queue's state to its dispatcher, if any. `machine` must equal the stored rows.
@@ -56,8 +53,7 @@ impl Dispatchers {
         };
         let snapshot = Snapshot::of(machine, queue).map(Arc::new);
         let is_empty = snapshot.as_ref().is_some_and(|it| it.state.counts().available == 0);
-        // A panic of the task must not stop the replica.
-        let Ok(mut state) = dispatcher.state.lock() else { return };
+        let mut state = dispatcher.lock();
         state.published = snapshot;
         // Without messages to lease, the step can wait for the result of a command in flight.
         let can_wait = is_empty && state.scheduler.is_leasing();
@@ -101,7 +97,7 @@ pub(crate) struct State {
 
 impl Dispatcher {
     pub(crate) fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("nothing panics under this lock")
+        self.state.lock()
     }
 
     fn submit(self: &Arc<Self>, state: &mut State, command: LeaseCommand) {
@@ -173,7 +169,7 @@ impl Queues {
             let dispatcher = self.dispatcher(replica, queue)?;
             dispatcher.register(&params)?;
             // The task ends under this lock, so that it leaves no receive behind.
-            let all = self.dispatchers.lock();
+            let all = self.dispatchers.0.lock();
             let is_running = all.get(&queue).is_some_and(|it| Arc::ptr_eq(it, &dispatcher));
             let mut state = dispatcher.lock();
             drop(all);
@@ -221,7 +217,7 @@ impl Queues {
         }
         let term = replica.role().term;
         let consumers = self.consumers.get_or_create(queue, replica.id(), term);
-        let mut all = self.dispatchers.lock();
+        let mut all = self.dispatchers.0.lock();
         if let Some(known) = all.get(&queue).filter(|it| is_here(it)) {
             return Ok(Arc::clone(known));
         }

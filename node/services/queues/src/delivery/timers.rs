@@ -6,8 +6,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Bound;
-use std::sync::Mutex;
 
+use kontiki_lock::Mutex;
 use kontiki_state::queue::{QueueState, Queues};
 use kontiki_storage::id::{PartitionId, ShardId};
 use tokio::sync::Notify;
@@ -103,7 +103,7 @@ impl QueueTimers {
         for (queue, due) in queues {
             all.update(queue, due);
         }
-        self.shards.lock().expect("nothing panics under this lock").insert(shard, all);
+        self.shards.lock().insert(shard, all);
         self.tick_advanced.notify_one();
         self.outbox_filled.notify_one();
         self.redrive_started.notify_one();
@@ -120,7 +120,7 @@ impl QueueTimers {
         if queues.peek().is_none() {
             return;
         }
-        let mut shards = self.shards.lock().expect("nothing panics under this lock");
+        let mut shards = self.shards.lock();
         let timers = shards.entry(shard).or_default();
         let before = timers.ticks.first().map(|(at, _)| *at);
         let redriving = timers.redriving.len();
@@ -152,7 +152,7 @@ impl QueueTimers {
         now_ms: i64,
         limit: usize,
     ) -> (Vec<PartitionId>, Option<i64>) {
-        let shards = self.shards.lock().expect("nothing panics under this lock");
+        let shards = self.shards.lock();
         let Some(timers) = shards.get(&shard) else { return (Vec::new(), None) };
         let due = timers.ticks.range(..(now_ms.saturating_add(1), PartitionId(0)));
         let due: Vec<PartitionId> = due.take(limit).map(|(_, queue)| *queue).collect();
@@ -169,7 +169,7 @@ impl QueueTimers {
         limit: usize,
         wanted: impl Fn(&PartitionId) -> bool,
     ) -> Vec<PartitionId> {
-        let shards = self.shards.lock().expect("nothing panics under this lock");
+        let shards = self.shards.lock();
         let Some(ShardTimers { moving, .. }) = shards.get(&shard) else { return Vec::new() };
         let after_last = moving.range((Bound::Excluded(last), Bound::Unbounded));
         let all = after_last.chain(moving.range(..=last));
@@ -184,7 +184,7 @@ impl QueueTimers {
         limit: usize,
         wanted: impl Fn(&PartitionId) -> bool,
     ) -> Vec<PartitionId> {
-        let shards = self.shards.lock().expect("nothing panics under this lock");
+        let shards = self.shards.lock();
         let parked = shards.get(&shard).into_iter().flat_map(|all| &all.parked);
         parked.filter(|queue| wanted(queue)).take(limit).copied().collect()
     }
@@ -196,7 +196,7 @@ impl QueueTimers {
         limit: usize,
         wanted: impl Fn(&PartitionId) -> bool,
     ) -> Vec<PartitionId> {
-        let shards = self.shards.lock().expect("nothing panics under this lock");
+        let shards = self.shards.lock();
         let timers = shards.get(&shard);
         let redriving = timers.into_iter().flat_map(|all| &all.redriving);
         redriving.filter(|queue| wanted(queue)).take(limit).copied().collect()

@@ -4,11 +4,11 @@
 //! message locks the table for the lookup, but not while binding filters are evaluated.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, RwLock};
 
 use kontiki_base::Error;
 use kontiki_base::filters::{self, NamedHeaders, YIELD_STEPS, YieldBudget};
 use kontiki_filter::{Filter, Meta};
+use kontiki_lock::{Mutex, RwLock};
 use kontiki_records::Header;
 use kontiki_routing::Destination as End;
 use kontiki_routing::{
@@ -96,7 +96,7 @@ impl CompiledRoutes {
         let mut routing = Routing::new(self.seed);
         routes.exchanges().for_each(|exchange| routing.declare(exchange));
         routes.bindings_after(catalog::BindingId(0)).for_each(|binding| routing.bind(binding));
-        *self.routing.write().expect("no routing table update panics") = routing;
+        *self.routing.write() = routing;
     }
 
     /// Applies routing changes from the catalog.
@@ -104,7 +104,7 @@ impl CompiledRoutes {
         if changes.is_empty() {
             return;
         }
-        let mut routing = self.routing.write().expect("no routing table update panics");
+        let mut routing = self.routing.write();
         for change in changes {
             match change {
                 RoutingChange::ExchangeCreated(exchange) => routing.declare(&exchange),
@@ -127,9 +127,9 @@ impl CompiledRoutes {
         content: Content<'_>,
         turn: &mut YieldBudget,
     ) -> Result<Destinations, Error> {
-        let mut scratch = self.scratches().pop().unwrap_or_default();
+        let mut scratch = self.scratches.lock().pop().unwrap_or_default();
         let found = self.route_with(exchange, keys, content, &mut scratch, turn).await;
-        let mut scratches = self.scratches();
+        let mut scratches = self.scratches.lock();
         if scratches.len() < SCRATCHES_MAX {
             scratches.push(scratch);
         }
@@ -149,10 +149,6 @@ impl CompiledRoutes {
         let found = self.route_with(exchange, keys, content, &mut scratch, &mut turn).await?;
         let hops = scratch.hops.unwrap_or_default();
         Ok(RouteTrace { hops, filter_errors: found.filter_errors })
-    }
-
-    fn scratches(&self) -> std::sync::MutexGuard<'_, Vec<Scratch>> {
-        self.scratches.lock().expect("nothing panics under this lock")
     }
 
     async fn route_with(
@@ -199,7 +195,7 @@ impl CompiledRoutes {
         let Scratch { routed, draw, verdicts, pending, hops } = scratch;
         routed.set_random_seed(*draw);
         pending.clear();
-        let routing = self.routing.read().expect("no routing table update panics");
+        let routing = self.routing.read();
         let accept = |candidate: Candidate| {
             let Some(binding) = filtered(candidate) else { return Verdict::Accepted };
             // Queue the binding's filter for evaluation only once, even if several of the message's

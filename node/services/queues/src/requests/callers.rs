@@ -2,11 +2,12 @@
 //! stops.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use kontiki_base::memory::{Memory, Purpose, Share};
 use kontiki_base::{Code, Error, Kind};
+use kontiki_lock::Mutex;
 use kontiki_proto::node::PassReplyRequest;
 use kontiki_records::Header;
 use tokio::sync::{mpsc, oneshot};
@@ -86,12 +87,12 @@ impl Callers {
     ) -> mpsc::Receiver<(ReplyMessage, Share)> {
         let (replies, receiver) = mpsc::channel(MAILBOX_REPLIES_MAX);
         let slot = MailboxSender { replies, memory };
-        self.mailboxes.lock().expect("nothing panics under this lock").insert(token, slot);
+        self.mailboxes.lock().insert(token, slot);
         receiver
     }
 
     pub(super) fn close(&self, token: Token) {
-        self.mailboxes.lock().expect("nothing panics under this lock").remove(&token);
+        self.mailboxes.lock().remove(&token);
     }
 
     /// # Errors
@@ -102,7 +103,7 @@ impl Callers {
         retry_after_ms: u32,
     ) -> Result<PendingCaller<'_>, Error> {
         let (sender, reply) = oneshot::channel();
-        let mut callers = self.callers.lock().expect("nothing panics under this lock");
+        let mut callers = self.callers.lock();
         if callers.len() >= self.limit {
             let name = "broker.requests.waiting_max";
             return Err(Error::throttled(name, self.limit, retry_after_ms));
@@ -117,17 +118,16 @@ impl Callers {
     /// # Errors
     /// No caller is waiting for the reply.
     pub(super) fn complete(&self, token: Token, reply: ReplyMessage) -> Result<(), Error> {
-        let slot =
-            self.mailboxes.lock().expect("nothing panics under this lock").get(&token).cloned();
+        let slot = self.mailboxes.lock().get(&token).cloned();
         if reply.headers.first().is_some_and(|header| header.name == PROBE.as_bytes()) {
-            let callers = self.callers.lock().expect("nothing panics under this lock");
+            let callers = self.callers.lock();
             let waits = slot.is_some() || callers.contains_key(&token);
             return if waits { Ok(()) } else { Err(no_caller()) };
         }
         if let Some(slot) = slot {
             return slot.put(reply);
         }
-        let sender = self.callers.lock().expect("nothing panics under this lock").remove(&token);
+        let sender = self.callers.lock().remove(&token);
         let delivered = sender.is_some_and(|sender| sender.send(reply).is_ok());
         if delivered { Ok(()) } else { Err(no_caller()) }
     }
@@ -144,13 +144,13 @@ impl Callers {
     }
 
     pub(crate) fn count(&self) -> usize {
-        self.callers.lock().expect("nothing panics under this lock").len()
+        self.callers.lock().len()
     }
 }
 
 impl Drop for PendingCaller<'_> {
     fn drop(&mut self) {
-        self.waiting.callers.lock().expect("nothing panics under this lock").remove(&self.token);
+        self.waiting.callers.lock().remove(&self.token);
     }
 }
 

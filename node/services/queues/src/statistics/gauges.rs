@@ -8,9 +8,10 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use kontiki_base::object_metrics::{Exported, encode_omitted, top};
+use kontiki_lock::Mutex;
 use kontiki_raft::Shard;
 use kontiki_state::catalog::Catalog;
 use kontiki_state::partition::read as partitions;
@@ -126,8 +127,8 @@ impl fmt::Debug for Gauges {
 
 impl Queues {
     /// Returns the records that the gauges of a queue's length and age add to its messages.
-    pub fn uncopied(&self) -> MutexGuard<'_, Uncopied> {
-        self.metrics.uncopied.lock().unwrap_or_else(PoisonError::into_inner)
+    pub fn uncopied(&self) -> parking_lot::MutexGuard<'_, Uncopied> {
+        self.metrics.uncopied.lock()
     }
 }
 
@@ -140,8 +141,7 @@ impl Gauges {
         let Some(queues) = self.queues.upgrade() else { return Vec::new() };
         let limit = queues.node.options.queues.gauges_max;
         let counts = &queues.metrics.queue.dead_letters;
-        let scan =
-            kontiki_storage::blocking::lock(&self.scan).expect("nothing panics under this lock");
+        let scan = kontiki_storage::blocking::lock(&self.scan);
         let sampled: BTreeSet<PartitionId> = scan.top.keys().copied().collect();
         queues
             .node
@@ -153,8 +153,7 @@ impl Gauges {
         let limit = queues.node.options.queues.gauges_max;
         let shards: BTreeMap<ShardId, Shard> =
             queues.node.led_shards().into_iter().map(|shard| (shard.id(), shard)).collect();
-        let mut scan =
-            kontiki_storage::blocking::lock(&self.scan).expect("nothing panics under this lock");
+        let mut scan = kontiki_storage::blocking::lock(&self.scan);
         queues.node.catalog.read(|catalog| {
             let is_led =
                 |id| catalog.partition(id).is_some_and(|it| shards.contains_key(&it.shard));

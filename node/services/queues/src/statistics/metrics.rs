@@ -1,12 +1,13 @@
 //! Counters for queues and exchanges.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use kontiki_base::discards::RECENT;
 use kontiki_base::object_metrics::top;
 use kontiki_state::queue::{Action, SettleOutcome};
 use kontiki_storage::id::PartitionId;
+use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
@@ -70,14 +71,14 @@ pub(crate) struct DeadLetters(Arc<Mutex<BTreeMap<PartitionId, (Instant, u64)>>>)
 
 impl DeadLetters {
     pub(crate) fn add(&self, queue: PartitionId, messages: u64) {
-        let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counts = self.0.lock();
         let before = counts.get(&queue).map_or(0, |(_, count)| *count);
         counts.insert(queue, (Instant::now(), before + messages));
     }
 
     /// Removes the counts of queues that no longer exist.
     pub(crate) fn retain(&self, exists: impl Fn(PartitionId) -> bool) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).retain(|queue, _| exists(*queue));
+        self.0.lock().retain(|queue, _| exists(*queue));
     }
 
     /// Returns the counts of up to `limit` queues: first those with recent dead letters, then the
@@ -90,7 +91,7 @@ impl DeadLetters {
     ) -> Vec<(String, u64)> {
         let mut all: BTreeMap<PartitionId, (Option<Instant>, u64)> =
             sampled.iter().map(|queue| (*queue, (None, 0))).collect();
-        let counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let counts = self.0.lock();
         all.extend(counts.iter().map(|(queue, (at, count))| (*queue, (Some(*at), *count))));
         drop(counts);
         let named = all.into_iter().filter_map(|(id, entry)| Some((name(id)?, (id, entry))));

@@ -5,10 +5,11 @@
 //! within seconds.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
 
 use kontiki_storage::id::TopicId;
+use parking_lot::RwLock;
 
 /// Bytes in and bytes out.
 #[derive(Debug, Default)]
@@ -27,22 +28,22 @@ impl Traffic {
     }
 
     fn of(&self, queue: TopicId) -> Arc<ByteCounters> {
-        let known = self.0.read().unwrap_or_else(PoisonError::into_inner).get(&queue).cloned();
+        let known = self.0.read().get(&queue).cloned();
         known.unwrap_or_else(|| {
-            let mut all = self.0.write().unwrap_or_else(PoisonError::into_inner);
+            let mut all = self.0.write();
             Arc::clone(all.entry(queue).or_default())
         })
     }
 
     /// Removes the counters of queues that no longer exist.
     pub(crate) fn retain(&self, exists: impl Fn(TopicId) -> bool) {
-        self.0.write().unwrap_or_else(PoisonError::into_inner).retain(|queue, _| exists(*queue));
+        self.0.write().retain(|queue, _| exists(*queue));
     }
 
     /// Returns bytes in and bytes out for each existing queue.
     pub(crate) fn all(&self, exists: impl Fn(TopicId) -> bool) -> Vec<(TopicId, [u64; 2])> {
         self.retain(exists);
-        let all = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let all = self.0.read();
         let bytes =
             |bytes: &ByteCounters| bytes.0.each_ref().map(|count| count.load(Ordering::Relaxed));
         all.iter().map(|(queue, counts)| (*queue, bytes(counts))).collect()

@@ -8,8 +8,8 @@
 //! if it has changed recently.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard};
 
+use kontiki_lock::Mutex;
 use kontiki_shards::wire::QueueCounts;
 use kontiki_state::queue::QueueState;
 use kontiki_storage::id::{PartitionId, ShardId};
@@ -142,10 +142,6 @@ type Recordings = BTreeMap<ShardId, ShardRecordings>;
 pub(crate) struct Trends(Mutex<Recordings>);
 
 impl Trends {
-    fn lock(&self) -> MutexGuard<'_, Recordings> {
-        self.0.lock().expect("nothing panics under this lock")
-    }
-
     /// Discards a shard's samples, and starts from the values of `queues`.
     pub(crate) fn replace<'a>(
         &self,
@@ -158,12 +154,12 @@ impl Trends {
             marks: Marks::of(state),
         };
         let all = queues.map(|(queue, state)| (queue, start(state))).collect();
-        self.lock().insert(shard, ShardRecordings { queues: all, ..ShardRecordings::default() });
+        self.0.lock().insert(shard, ShardRecordings { queues: all, ..ShardRecordings::default() });
     }
 
     /// Notes that the next update may include a queue that has moved here.
     pub(crate) fn note_move(&self, shard: ShardId) {
-        self.lock().entry(shard).or_default().has_move = true;
+        self.0.lock().entry(shard).or_default().has_move = true;
     }
 
     /// Records the states of changed queues. A deleted queue has no state.
@@ -173,7 +169,7 @@ impl Trends {
         time_ms: i64,
         queues: impl Iterator<Item = (PartitionId, Option<&'a QueueState>)>,
     ) {
-        let mut shards = self.lock();
+        let mut shards = self.0.lock();
         let recordings = shards.entry(shard).or_default();
         recordings.sweep(time_ms);
         let has_move = std::mem::take(&mut recordings.has_move);
@@ -200,7 +196,7 @@ impl Trends {
         (shard, queue): (ShardId, PartitionId),
         now_ms: i64,
     ) -> Option<Marks> {
-        let mut shards = self.lock();
+        let mut shards = self.0.lock();
         let marks = &mut shards.get_mut(&shard)?.queues.get_mut(&queue)?.marks;
         marks.start(now_ms);
         Some(*marks)
@@ -213,7 +209,7 @@ impl Trends {
         now_ms: i64,
         counts: &QueueCounts,
     ) -> Vec<Sample> {
-        let shards = self.lock();
+        let shards = self.0.lock();
         let recording = shards.get(&shard).and_then(|all| all.queues.get(&queue));
         let samples = recording.into_iter().flat_map(|recording| &recording.samples).copied();
         let [.., (age_max_ms, _)] = RETENTION_MS;

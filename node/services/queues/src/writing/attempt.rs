@@ -8,9 +8,10 @@
 //! Memory: nothing unless a message fails, and then one entry per failed message.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use kontiki_base::{Code, Error, Kind};
+use kontiki_lock::Mutex;
 use kontiki_storage::id::TopicId;
 
 use crate::messages::message::SendOutcome;
@@ -57,19 +58,15 @@ pub(crate) fn is_unknown(error: &Error) -> bool {
 }
 
 impl PublishAttempt {
-    fn lock(&self) -> MutexGuard<'_, Failures> {
-        self.failures.lock().expect("nothing panics under this lock")
-    }
-
     /// Returns the attempt that follows this one, whose calls must all have completed.
     pub fn retry(&self) -> Arc<Self> {
         let mut earlier = self.earlier.clone();
-        earlier.append(&mut self.lock().unfinished);
+        earlier.append(&mut self.failures.lock().unfinished);
         Arc::new(Self { earlier, failures: Mutex::default() })
     }
 
     pub(crate) fn has_failures(&self) -> bool {
-        let failures = self.lock();
+        let failures = self.failures.lock();
         !failures.first.is_empty() || !failures.unfinished.is_empty()
     }
 
@@ -82,7 +79,7 @@ impl PublishAttempt {
     }
 
     fn record(&self, destination: Option<TopicId>, number: usize, error: &Error) {
-        let first = &mut self.lock().first;
+        let first = &mut self.failures.lock().first;
         if first.get(&destination).is_none_or(|(known, _)| number < *known) {
             first.insert(destination, (number, error.clone()));
         }
@@ -90,7 +87,7 @@ impl PublishAttempt {
 
     /// Fails if the message `number` would overtake an earlier one.
     pub(crate) fn check(&self, destination: Option<TopicId>, number: usize) -> Result<(), Error> {
-        match self.lock().first.get(&destination).filter(|(first, _)| *first < number) {
+        match self.failures.lock().first.get(&destination).filter(|(first, _)| *first < number) {
             None => Ok(()),
             Some((_, error)) if is_unknown(error) => {
                 let detail = "not stored, because an earlier message is not confirmed yet: retry";
@@ -105,7 +102,7 @@ impl PublishAttempt {
     }
 
     pub(crate) fn defer(&self, number: usize, unfinished: Unfinished) {
-        self.lock().unfinished.insert(number, unfinished);
+        self.failures.lock().unfinished.insert(number, unfinished);
     }
 }
 

@@ -6,9 +6,9 @@
 //! Memory: about 60 bytes per rate-limited queue or group that has messages counted in this second.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard};
 
 use kontiki_base::Error;
+use kontiki_lock::{Mutex, MutexGuard};
 use kontiki_state::queue::{QueueSettings, Scope};
 use kontiki_storage::id::PartitionId;
 
@@ -139,7 +139,7 @@ impl SendRates {
 
     /// Undoes the [`take_all`](Self::take_all) at `taken_ms`, as far as it still counts.
     pub(crate) fn refund(&self, demands: &[RateDemand], taken_ms: i64) {
-        let mut second = self.0.lock().expect("nothing panics under this lock");
+        let mut second = self.0.lock();
         let seconds = second.number.abs_diff(taken_ms.div_euclid(1_000));
         for RateDemand { max, counts } in demands {
             for (key, count) in counts {
@@ -151,7 +151,7 @@ impl SendRates {
     }
 
     fn window(&self, now_ms: i64) -> MutexGuard<'_, RateWindow> {
-        let mut second = self.0.lock().expect("nothing panics under this lock");
+        let mut second = self.0.lock();
         let number = now_ms.div_euclid(1_000);
         if second.number != number {
             let seconds = second.number.abs_diff(number);

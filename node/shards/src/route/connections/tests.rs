@@ -57,7 +57,7 @@ async fn a_full_connection_takes_no_further_read() {
 async fn spare_connections_are_closed() {
     let (connections, _) = connections(RouteOptions::default());
     let wait = || reserve(&connections, Traffic::LongPoll);
-    let open = || connections.pools.lock().unwrap()[&(NODE, Traffic::LongPoll)].len();
+    let open = || connections.pools.lock()[&(NODE, Traffic::LongPoll)].len();
     let mut waiting: Vec<_> = (0..3_000).map(|_| wait()).collect();
     waiting.truncate(1_999);
     drop(wait());

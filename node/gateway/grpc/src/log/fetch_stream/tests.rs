@@ -31,19 +31,16 @@ struct FakeControl {
 impl Control for FakeControl {
     fn open(&self, partition: FetchPartition) -> Result<(), Error> {
         let FetchPartition { topic, partition, offset, .. } = partition;
-        self.calls
-            .lock()
-            .expect("not poisoned")
-            .push(format!("open {topic}/{partition} at {offset}"));
+        self.calls.lock().push(format!("open {topic}/{partition} at {offset}"));
         if topic == "refused" { Err(Error::unknown_topic(&topic)) } else { Ok(()) }
     }
 
     fn close(&self, topic: &str, partition: u32) {
-        self.calls.lock().expect("not poisoned").push(format!("close {topic}/{partition}"));
+        self.calls.lock().push(format!("close {topic}/{partition}"));
     }
 
     fn credit(&self, bytes: u32) -> Result<(), Error> {
-        self.calls.lock().expect("not poisoned").push(format!("credit {bytes}"));
+        self.calls.lock().push(format!("credit {bytes}"));
         if bytes > 100 { Err(Error::invalid("credit", bytes, "less")) } else { Ok(()) }
     }
 }
@@ -143,7 +140,7 @@ impl Fixture {
     }
 
     fn calls(&self) -> Vec<String> {
-        self.calls.lock().expect("not poisoned").clone()
+        self.calls.lock().clone()
     }
 }
 

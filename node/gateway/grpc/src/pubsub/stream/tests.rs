@@ -1,10 +1,11 @@
 //! Tests of the gRPC stream that delivers a subscription's records, using a fake subscription.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_broker::Kind;
 use kontiki_records::{Batch, BatchBuilder, Compression, Header, Limits};
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 use tokio::task::JoinHandle;
@@ -27,13 +28,13 @@ impl SubscriptionSource for FakeSubscription {
         if messages > 100 {
             return Err(Error::invalid("credit", messages, "at most 100"));
         }
-        self.calls.lock().expect("not poisoned").push(format!("credit {messages}"));
+        self.calls.lock().push(format!("credit {messages}"));
         Ok(())
     }
 
     fn acknowledge(&mut self, position: &PartitionPosition) {
         let PartitionPosition { topic, partition, offset } = position;
-        self.calls.lock().expect("not poisoned").push(format!("done {topic}/{partition} {offset}"));
+        self.calls.lock().push(format!("done {topic}/{partition} {offset}"));
     }
 
     async fn next(&mut self) -> Result<Option<SubscriptionOutput>, Error> {
@@ -134,7 +135,7 @@ async fn requests_reach_the_subscription_and_output_reaches_the_client() {
     assert_eq!((one.key.as_deref(), one.value.as_deref()), (Some(&b"k"[..]), Some(&b"v"[..])));
     assert_eq!((other.offset, other.value.as_deref()), (9, None));
     fixture.wait_idle().await;
-    let calls = fixture.calls.lock().expect("not poisoned").clone();
+    let calls = fixture.calls.lock().clone();
     assert_eq!(calls, ["credit 5", "done t/3 7", "done t/3 8", "credit 2"]);
 }
 
@@ -155,7 +156,7 @@ async fn a_client_that_does_not_read_stops_the_subscription() {
     let acknowledged = vec![convert::position_to_wire(at(7))];
     fixture.send_request(v1::SubscribeRequest { acknowledged, ..Default::default() }).await;
     fixture.wait_idle().await;
-    assert!(fixture.calls.lock().expect("not poisoned").contains(&"done t/3 7".to_owned()));
+    assert!(fixture.calls.lock().contains(&"done t/3 7".to_owned()));
 }
 
 #[test]

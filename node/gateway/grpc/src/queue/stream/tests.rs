@@ -1,7 +1,6 @@
 //! Tests of `StreamingReceive`, with a fake queue.
 
 use std::collections::VecDeque;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,6 +10,7 @@ use kontiki_gateway::consumer::{
     CREDIT_MAX, DetachFuture, LOST_RECEIVES_MAX, LeaseCheckFuture, NotifyFuture,
     RECEIVE_MESSAGES_MAX, ReceiveFuture, SettleFuture,
 };
+use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -44,7 +44,7 @@ struct FakeQueue {
 
 impl FakeQueue {
     fn with_state<T>(&self, with_state: impl FnOnce(&mut FakeQueueState) -> T) -> T {
-        with_state(&mut self.state.lock().expect("not poisoned"))
+        with_state(&mut self.state.lock())
     }
 
     fn push_result(&self, results: Result<Vec<Message>, Error>) {

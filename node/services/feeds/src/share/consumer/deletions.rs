@@ -54,7 +54,7 @@ impl Consumer {
         &self,
         fetch: &Fetch,
     ) -> (BTreeSet<TopicPartition>, Vec<(TopicPartition, Query)>) {
-        let (slots, mut failed, mut received) = (self.slots(), BTreeSet::new(), Vec::new());
+        let (slots, mut failed, mut received) = (self.slots.lock(), BTreeSet::new(), Vec::new());
         for (at, slot) in slots.iter().filter(|(at, _)| fetch.partitions.contains(at)) {
             match slot.phase {
                 Phase::Received(..) => {
@@ -72,7 +72,7 @@ impl Consumer {
 
     /// Removes a partition's received copies of deleted records, and deletes them in a task.
     fn remove_below(self: &Arc<Self>, at: TopicPartition, log_start: u64) {
-        let mut slots = self.slots();
+        let mut slots = self.slots.lock();
         let Some(slot) = slots.get_mut(&at) else { return };
         let Phase::Received(copies, _) = &mut slot.phase else { return };
         let deleted = Deleted { log_start, ..Deleted::default() };

@@ -37,7 +37,7 @@ impl Consumer {
         if settled.as_ref().is_err_and(is_transient) {
             return settled;
         }
-        if let Some(Slot { leases, .. }) = self.slots().get_mut(&at) {
+        if let Some(Slot { leases, .. }) = self.slots.lock().get_mut(&at) {
             for (offsets, outcome) in all {
                 if *outcome == Outcome::Renew {
                     leases.range_mut(offsets.clone()).for_each(|(_, lease)| lease.1 = until);
@@ -56,7 +56,7 @@ impl Consumer {
         at: TopicPartition,
         all: &[Acknowledgement],
     ) -> Result<Option<(String, Settlements)>, Error> {
-        let (settings, slots) = (self.feeds.share_settings(&self.group), self.slots());
+        let (settings, slots) = (self.feeds.share_settings(&self.group), self.slots.lock());
         let (slot, mut settlements) = (slots.get(&at), Vec::new());
         for (offsets, outcome) in all {
             let action = match outcome {

@@ -75,12 +75,10 @@ pub(super) async fn run(queues: Arc<Queues>, dispatcher: Arc<Dispatcher>) {
 impl Drop for Task {
     /// Also runs after a panic, so that no receive is left waiting.
     fn drop(&mut self) {
-        let mut all = self.queues.dispatchers.lock();
+        let mut all = self.queues.dispatchers.0.lock();
         self.unregister(&mut all);
         drop(all);
-        if let Ok(mut state) = self.dispatcher.state.lock() {
-            state.scheduler.fail_if(|_| Some(Error::stopping()));
-        }
+        self.dispatcher.lock().scheduler.fail_if(|_| Some(Error::stopping()));
     }
 }
 
@@ -123,7 +121,7 @@ impl Task {
         self.report_demand(&plan, &snapshot).await;
         let plan_recheck_at = plan.recheck_at;
         if is_fallback {
-            let steps = 1 + self.queues.dispatchers.lock().len() / DISPATCHERS_PER_STEP;
+            let steps = 1 + self.queues.dispatchers.0.lock().len() / DISPATCHERS_PER_STEP;
             self.fallback_at = now + FALLBACK_POLL * u32::try_from(steps).unwrap_or(u32::MAX);
         }
         let (observation, now) = (self.observation(&snapshot, plan), Instant::now());
@@ -140,7 +138,7 @@ impl Task {
         let (may_end, recheck_at) = (is_unused(&state), state.scheduler.recheck_at(now));
         drop(state);
         if may_end && self.started_at + POLL_INTERVAL <= now {
-            let mut all = self.queues.dispatchers.lock();
+            let mut all = self.queues.dispatchers.0.lock();
             if is_unused(&dispatcher.lock()) {
                 self.unregister(&mut all);
                 return Break(());
@@ -153,7 +151,7 @@ impl Task {
 
     /// Fails all receives and ends the task, once they have the leases of the commands in flight.
     fn close(&self, error: &Error) -> ControlFlow<(), Instant> {
-        let mut all = self.queues.dispatchers.lock();
+        let mut all = self.queues.dispatchers.0.lock();
         let scheduler = &mut self.dispatcher.lock().scheduler;
         scheduler.pause(None);
         if scheduler.is_leasing() || scheduler.has_orphans() {

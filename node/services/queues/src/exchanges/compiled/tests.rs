@@ -186,7 +186,7 @@ async fn removed_bindings_and_exchanges_no_longer_route() {
         RoutingChange::Unbound(binding(2, "k", 2, Some("body.n > 1"))),
     ]);
     assert_eq!(route(&compiled, "k", "{\"n\": 2}").await, (vec![9], 0));
-    assert!(!compiled.routing.read().unwrap().filters.contains_key(&2));
+    assert!(!compiled.routing.read().filters.contains_key(&2));
     let mut turn = YieldBudget::default();
     let none = Content { headers: &[], key: None, body: b"", timestamp_ms: 0, priority: 0 };
     assert!(
@@ -240,5 +240,5 @@ async fn a_filter_applies_to_a_binding_between_exchanges() {
     };
     compiled.change(vec![RoutingChange::Unbound(gone)]);
     assert_eq!(route(&compiled, "g", "{\"n\": 2}").await, (vec![9], 0));
-    assert!(!compiled.routing.read().unwrap().filters.contains_key(&6));
+    assert!(!compiled.routing.read().filters.contains_key(&6));
 }

@@ -4,10 +4,11 @@
 //! leader. The purge therefore retries each target once, and removes messages only after a refusal.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_base::Error;
+use kontiki_lock::{Mutex, MutexGuard};
 use kontiki_raft::Shard;
 use kontiki_shards::leader_read::{ReadContext, ReadOutput};
 use kontiki_shards::wire::Response;
@@ -46,7 +47,7 @@ impl ParkedAccess {
     /// The queues in which a purge may have parked messages for targets that the task does not
     /// know.
     pub(crate) fn changed(&self) -> MutexGuard<'_, BTreeSet<PartitionId>> {
-        self.changed.lock().expect("nothing panics under this lock")
+        self.changed.lock()
     }
 }
 
