@@ -71,7 +71,7 @@ impl Disk {
     /// Returns a copy of this disk that contains only the synced data.
     pub fn copy(&self) -> Self {
         let (rows, files) = (self.rows.lock().clone(), self.files.lock().clone());
-        let copy = Self { rows: Arc::new(rows.into()), files: Arc::new(files.into()) };
+        let copy = Self { rows: Arc::new(Mutex::new(rows)), files: Arc::new(Mutex::new(files)) };
         copy.faults().crash(CrashRetention::SYNCED);
         copy
     }
