@@ -16,7 +16,7 @@ use crate::Cluster;
 use crate::leader::{CAUGHT_UP_LAG_MAX, lag};
 
 /// The most committed bytes that a caught-up follower lacks: twice the default append window.
-const BYTES_MAX: u64 = 64 << 20;
+pub(crate) const BYTES_MAX: u64 = 64 << 20;
 /// A follower that lacks entries older than this may lack only [`OLD_BYTES_MAX`].
 const RECENT: Duration = Duration::from_secs(1);
 const OLD_BYTES_MAX: u64 = 1 << 20;

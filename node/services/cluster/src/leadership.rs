@@ -132,7 +132,8 @@ fn best_voter(
         let lag = lag(status, *it);
         let bytes = bytes_after(LogIndex(status.last.0.saturating_sub(lag)));
         // A voter that is far behind cannot take over in time, however fit its node is.
-        (lag > CAUGHT_UP_LAG_MAX, rank(it.node()), if is_one_batch(lag, bytes) { 0 } else { lag })
+        let is_far = lag > CAUGHT_UP_LAG_MAX || bytes.is_some_and(|it| it > crate::lag::BYTES_MAX);
+        (is_far, rank(it.node()), if is_one_batch(lag, bytes) { 0 } else { lag })
     })
 }
 
@@ -188,6 +189,8 @@ mod tests {
     #[test]
     fn a_follower_that_lacks_few_but_large_entries_is_not_chosen() {
         assert_eq!(successors(|_| Rank::Fit, 1 << 20), [2; 3]);
+        let rank = |node: NodeId| if node.0 == 2 { Rank::LowDisk } else { Rank::Fit };
+        assert_eq!(successors(rank, 1 << 20), [2; 3]);
     }
 
     #[test]
