@@ -22,7 +22,7 @@ impl Consumer {
     /// clients fetch from the leader, so this usually needs no request to another node.
     ///
     /// Returns the partitions that the fetch may take, and the errors of those whose log start is
-    /// unknown at `deadline`. Their copies return to the queue, like any that no fetch takes.
+    /// unknown at `deadline`. Their copies return to the queue.
     #[boxed]
     pub(super) async fn check_log_starts(
         self: &Arc<Self>,
@@ -42,7 +42,13 @@ impl Consumer {
                         self.remove_below(at, found.offset.map_or(0, |(offset, _)| offset));
                         checked.insert(at);
                     }
-                    Err(error) => failed.push((at, Err(error))),
+                    Err(error) => {
+                        // A ready slot would keep the next fetches from starting other receives.
+                        let (this, now) = (Arc::clone(self), Instant::now());
+                        let returning = async move { Box::pin(this.return_untaken(at, now)).await };
+                        self.feeds.node.spawn("share return", returning);
+                        failed.push((at, Err(error)));
+                    }
                 }
             }
         }
