@@ -149,6 +149,10 @@ function Chart({ definition, history, isCompact }: ChartProps): VNode | null {
   });
   if (lines.length === 0) return null;
   const times = lines[0].values.map((_, at) => history.start_ms + at * history.step_ms);
+  // Rare samples leave most slots empty, and a slot can be narrower than a pixel.
+  const known = [...times.keys()].filter((at) => lines.some(({ values }) => values[at] !== null));
+  const nearest = (to: number): number =>
+    known.reduce((a, b) => (Math.abs(b - to) < Math.abs(a - to) ? b : a), known[0] ?? to);
   const clock = (at: number): string => time(times[at]).slice(11);
   // A long slot holds its highest sample, which can be far from the current value.
   const latest = history.step_ms < 60_000 ? 'Latest' : `Last ${age(history.step_ms / 1_000)}`;
@@ -160,7 +164,7 @@ function Chart({ definition, history, isCompact }: ChartProps): VNode | null {
         lines={lines}
         format={format}
         height={isCompact ? 110 : 180}
-        onCursor={setCursor}
+        onCursor={(at) => setCursor(at === null ? null : nearest(at))}
       />
       <table aria-label={title}>
         <thead>

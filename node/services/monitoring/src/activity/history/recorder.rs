@@ -62,10 +62,11 @@ struct Schedule {
 }
 
 impl Schedule {
-    /// Sets the pause after a sample that took `cost`.
-    fn add(&mut self, cost: Duration) {
+    /// Sets the pause after a sample that took `cost`, of which at most `work_max` was work.
+    fn add(&mut self, cost: Duration, work_max: Duration) {
         self.costs.rotate_left(1);
-        self.costs[2] = cost;
+        // A very slow sample needs a long pause, or the next one would never be on time.
+        self.costs[2] = if cost < DELAY_MAX / 2 { cost.min(work_max) } else { cost };
         let lowest = self.costs.into_iter().min().unwrap_or_default();
         let interval = (lowest * IDLE_RATIO).clamp(INTERVAL_MIN, INTERVAL_MAX);
         self.pause = if self.pause.is_zero() { FIRST_INTERVAL } else { interval };
@@ -103,7 +104,7 @@ async fn record(monitoring: &Arc<Monitoring>, cluster: &Cluster) {
         let nodes = cluster.nodes.iter().filter(|node| !node.is_removed()).count();
         let reports_cost = sample.busy * u32::try_from(nodes).unwrap_or(1);
         let cost = round.record().await + own_cost + reports_cost;
-        schedule.add(cost.min(sample.cost_max()));
+        schedule.add(cost, sample.cost_max());
         before = Some(Baseline { sample, at, time_ms });
         drop((earlier, activity, all));
         sleep(schedule.pause).await;
@@ -118,11 +119,20 @@ mod tests {
     fn slow_samples_are_taken_rarely_and_leave_no_gaps() {
         let (mut schedule, cost) = (Schedule::default(), DELAY_MAX * 2);
         let pauses = [cost; 4].map(|cost| {
-            schedule.add(cost);
+            schedule.add(cost, Duration::ZERO);
             schedule.pause
         });
         assert_eq!(pauses, [FIRST_INTERVAL, INTERVAL_MIN, INTERVAL_MAX, INTERVAL_MAX]);
         assert!(schedule.is_on_time(cost + INTERVAL_MAX));
         assert!(!schedule.is_on_time(INTERVAL_MAX * 2));
+    }
+
+    #[test]
+    fn waiting_for_a_core_does_not_lengthen_the_interval() {
+        let mut schedule = Schedule::default();
+        for _ in 0..4 {
+            schedule.add(Duration::from_millis(90), Duration::from_millis(3));
+        }
+        assert_eq!(schedule.pause, INTERVAL_MIN);
     }
 }
