@@ -106,7 +106,7 @@ impl Election {
 
     /// Whether this replica may ask for pre-votes, and act on them.
     pub(crate) fn may_start(&self) -> bool {
-        self.may_support() && self.lock().awaited == 0
+        self.may_support() && self.0.lock().awaited == 0
     }
 
     /// Records that `voter` has granted the pre-vote `request`.
@@ -173,7 +173,7 @@ pub(crate) struct AwaitedVote<'a>(&'a Election);
 
 impl Drop for AwaitedVote<'_> {
     fn drop(&mut self) {
-        self.0.lock().awaited -= 1;
+        self.0.0.lock().awaited -= 1;
     }
 }
 

@@ -109,10 +109,10 @@ async fn group_lag_is_summed_across_nodes_over_the_visible_topics() {
         node.wait_activity("both groups are reported", is_reported).await;
     }
 
-    let mut activity = first.wait_activity("both groups are reported", is_reported).await;
-    activity.groups = kontiki_base::NameFilter::matching(|name| name == "billing");
-    activity.topics = kontiki_base::NameFilter::matching(|name| name == "orders");
-    activity.redacted.take();
+    first.wait_activity("both groups are reported", is_reported).await;
+    let all = first.broker.services.monitoring.activity().await;
+    let visible = |_| kontiki_base::NameFilter::matching(|it| it == "billing" || it == "orders");
+    let activity = VisibleActivity::new(all, visible, |_| {});
     let seen = activity.groups().map(|one| (one.group.as_str(), one.lag, one.topics.len()));
     assert_eq!(seen.collect::<Vec<_>>(), [("billing", Some(8), 1)]);
 }

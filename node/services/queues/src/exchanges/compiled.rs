@@ -14,7 +14,6 @@ use kontiki_routing::Destination as End;
 use kontiki_routing::{
     Binding, Candidate, Declaration, GateId, Kind, QueueId, RouteOutput, Table, Verdict,
 };
-use kontiki_shards;
 use kontiki_state::catalog::{self, Destination, Exchange, ExchangeKind, Routes, RoutingChange};
 use kontiki_state::mutant::{self, Mutant};
 use kontiki_storage::id::TopicId;
