@@ -39,6 +39,33 @@ pub(crate) struct ListPage<T> {
     pub(crate) pages: usize,
 }
 
+/// The first rows of a list that has no pages.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(crate) struct Top<T> {
+    rows: Vec<T>,
+    total: usize,
+}
+
+impl<T> Top<T> {
+    pub(crate) fn of(rows: impl ExactSizeIterator<Item = T>, max: usize) -> Self {
+        Self { total: rows.len(), rows: rows.take(max).collect() }
+    }
+}
+
+/// The response of a route that takes the query parameter `cursor`.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(crate) struct ScanPart<T> {
+    pub(crate) rows: Vec<T>,
+    /// The number of records that this request examined.
+    pub(crate) scanned: u64,
+    /// An estimate of the records that are left; null if unknown.
+    pub(crate) remaining: Option<u64>,
+    /// The cursor of the next part; null at the end.
+    pub(crate) next: Option<String>,
+}
+
 /// A sortable column: its name and its sort key.
 pub(crate) type Column<T> = (&'static str, fn(&T) -> f64);
 

@@ -124,6 +124,25 @@ impl Badge {
     }
 }
 
+/// A setting of a topic or queue.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+struct Setting {
+    name: String,
+    value: String,
+    /// The value after a reset. Only topics have it, where it depends on how they were created.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
+    default: Option<String>,
+    is_default: bool,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+struct ReadPermission {
+    read: bool,
+}
+
 fn level(severity: Severity) -> &'static str {
     match severity {
         Severity::Notice => "notice",

@@ -5,6 +5,7 @@ pub(super) mod rules;
 pub(super) mod users;
 
 use kontiki_broker::{Error, Operation};
+use serde::Serialize;
 
 use crate::request::{Route, ViewRequest, json, route};
 
@@ -35,15 +36,32 @@ struct Named {
     name: String,
 }
 
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(super) struct Access<'a> {
+    has_logins: bool,
+    own_roles: &'a [String],
+    /// The names of all roles; empty without `can.describe`.
+    roles: Vec<String>,
+    can: Can,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "AccessPermissions"))]
+struct Can {
+    describe: bool,
+    alter: bool,
+}
+
 /// Answers every user. The page asks for more only with `can.describe`, so it causes no denials.
 fn view(request: &ViewRequest<'_>) -> Result<String, Error> {
     let client = request.session.client();
     let may = |operation| request.session.can(operation, "");
     let roles = if may(Operation::ListUsers) { roles::names(request.session)? } else { Vec::new() };
-    json(&serde_json::json!({
-        "has_logins": request.broker.authenticator().is_enabled(),
-        "own_roles": client.roles(),
-        "roles": roles,
-        "can": { "describe": may(Operation::ListUsers), "alter": may(Operation::AlterUser) },
-    }))
+    json(&Access {
+        has_logins: request.broker.authenticator().is_enabled(),
+        own_roles: client.roles(),
+        roles,
+        can: Can { describe: may(Operation::ListUsers), alter: may(Operation::AlterUser) },
+    })
 }

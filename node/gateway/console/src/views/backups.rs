@@ -136,15 +136,25 @@ impl Grace {
     }
 }
 
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(super) struct Expiring {
+    name: String,
+    #[cfg_attr(test, ts(type = "'topic' | 'queue' | 'event store'"))]
+    kind: &'static str,
+    /// An estimate of the records or messages that are deleted when the period ends.
+    expiring: u64,
+    also: Vec<&'static str>,
+}
+
 /// Lists the topics and queues that lose the most when their grace period ends.
 async fn expiring(request: &ViewRequest<'_>) -> Result<String, Error> {
     let mut page = in_time("a topic or queue", request.session.describe_grace("")).await?;
     page.periods.retain(|it| it.expiring > 0 || !it.also.is_empty());
     page.periods.sort_by_key(|it| std::cmp::Reverse(it.expiring));
-    let row = |period: &GracePeriod| {
-        let GracePeriod { name, kind, expiring, also, .. } = period;
-        json!({ "name": name, "kind": kind, "expiring": expiring, "also": also })
-    };
-    let rows: Vec<_> = page.periods.iter().take(EXPIRING_MAX).map(row).collect();
-    json(&json!({ "rows": rows, "has_more": page.has_more || page.periods.len() > EXPIRING_MAX }))
+    let has_more = page.has_more || page.periods.len() > EXPIRING_MAX;
+    let row =
+        |GracePeriod { name, kind, expiring, also, .. }| Expiring { name, kind, expiring, also };
+    let rows: Vec<_> = page.periods.into_iter().take(EXPIRING_MAX).map(row).collect();
+    json(&json!({ "rows": rows, "has_more": has_more }))
 }

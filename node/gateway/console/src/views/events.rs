@@ -4,7 +4,7 @@
 //! * `scan`: pages of a store's or a stream's events; `stream`: a stream's state, and downloads
 
 pub(super) mod scan;
-mod store;
+pub(super) mod store;
 pub(super) mod stream;
 
 use crate::request::{Route, route};

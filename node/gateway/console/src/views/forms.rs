@@ -1,11 +1,11 @@
 //! The data of forms: the settings of topics and queues, and the schemas of a destination.
 
-mod layout;
+pub(super) mod layout;
 
 use kontiki_broker::Error;
 use kontiki_broker::schemas::writing::Part;
 use kontiki_broker::topics::{queue_settings, settings as topic_settings};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::encoding::Encoding;
@@ -34,6 +34,17 @@ fn fields(request: &ViewRequest<'_>) -> Result<String, Error> {
     json(&layout.fields(settings))
 }
 
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "DestinationSchema"))]
+pub(super) struct Schema {
+    subject: String,
+    version: u32,
+    #[cfg_attr(test, ts(type = "'Avro' | 'Json' | 'Protobuf'"))]
+    format: String,
+    /// False if the destination validates plain JSON, which its consumers probably expect.
+    is_automatic: bool,
+}
+
 /// Returns the schemas with which a message for a topic or queue can be encoded.
 fn schemas(request: &ViewRequest<'_>) -> Result<String, Error> {
     #[derive(Deserialize)]
@@ -44,12 +55,12 @@ fn schemas(request: &ViewRequest<'_>) -> Result<String, Error> {
     let Params { name } = request.params()?;
     let [key, value] = [Part::Key, Part::Value].map(|part| {
         let schema = request.session.destination_schema(&name, part)?;
-        Some(json!({
-            "subject": schema.subject,
-            "version": schema.version,
-            "format": format!("{:?}", schema.format),
-            "is_automatic": Encoding::Auto.applies_to(&schema),
-        }))
+        Some(Schema {
+            is_automatic: Encoding::Auto.applies_to(&schema),
+            subject: schema.subject,
+            version: schema.version,
+            format: format!("{:?}", schema.format),
+        })
     });
     json(&json!({ "key": key, "value": value }))
 }

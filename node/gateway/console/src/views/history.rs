@@ -51,13 +51,19 @@ struct SeriesQuery {
 }
 
 #[derive(Default, Serialize)]
-struct SeriesView {
-    /// `recorded`, `disabled`, or `dropped` if the memory limit may have removed values.
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "History"))]
+pub(super) struct SeriesView {
+    /// `dropped` if the memory limit may have removed values.
+    #[cfg_attr(test, ts(type = "'recorded' | 'disabled' | 'dropped'"))]
     state: &'static str,
     start_ms: i64,
     step_ms: i64,
+    /// The time between samples. It grows with the number of objects.
     interval_ms: Option<i64>,
+    /// The values of the metrics that apply to the object and that the user may see.
+    #[cfg_attr(test, ts(type = "Record<string, (number | null)[] | undefined>"))]
     series: BTreeMap<&'static str, Vec<Option<f32>>>,
+    /// Whether the totals cover only the objects that the user may describe.
     is_filtered: bool,
 }
 
@@ -88,7 +94,8 @@ struct PeaksQuery {
 }
 
 #[derive(Serialize)]
-struct PeaksView {
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "Peaks"))]
+pub(super) struct PeaksView {
     queues: Vec<PeakRow>,
     groups: Vec<PeakRow>,
     subscriptions: Vec<PeakRow>,
@@ -98,6 +105,7 @@ struct PeaksView {
 }
 
 #[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "Peak"))]
 struct PeakRow {
     name: String,
     peak: f32,

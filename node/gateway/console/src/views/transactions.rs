@@ -7,11 +7,10 @@ use kontiki_broker::transactions::inspection::{Holding, HoldingKind, Inspection}
 use kontiki_broker::transactions::{Decision, State, TransactionId};
 use kontiki_broker::{Error, Operation, Session};
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
 use super::deadline::in_time;
 use super::seconds;
-use crate::list::ListQuery;
+use crate::list::{ListPage, ListQuery};
 use crate::request::{Route, ViewRequest, json, route};
 
 pub(super) const ROUTES: &[Route] = &[
@@ -27,7 +26,7 @@ const HOLDINGS_MAX: usize = 100;
 
 #[derive(Serialize)]
 #[cfg_attr(test, derive(ts_rs::TS), ts(rename = "Transaction"))]
-pub(super) struct Row {
+struct Row {
     id: String,
     /// The idempotency key or the transactional id; may be empty.
     name: String,
@@ -120,6 +119,15 @@ fn holding(holding: &Holding) -> HoldingRow {
     HoldingRow { count: holding.count, kind, name: holding.name.clone() }
 }
 
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(super) struct Unfinished {
+    list: ListPage<Row>,
+    is_truncated: bool,
+    /// The shards that did not respond.
+    unavailable: Vec<u32>,
+}
+
 /// Lists transactions, oldest first.
 async fn list(request: &ViewRequest<'_>) -> Result<String, Error> {
     let (query, session) = (ListQuery::parse(request.query)?, request.session);
@@ -137,11 +145,11 @@ async fn list(request: &ViewRequest<'_>) -> Result<String, Error> {
             *row = inspected;
         }
     }
-    json(&json!({
-        "list": page,
-        "is_truncated": oldest.is_truncated,
-        "unavailable": oldest.unavailable,
-    }))
+    json(&Unfinished {
+        list: page,
+        is_truncated: oldest.is_truncated,
+        unavailable: oldest.unavailable,
+    })
 }
 
 #[derive(Deserialize)]

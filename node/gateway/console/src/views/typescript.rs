@@ -6,6 +6,8 @@ use std::path::Path;
 
 use ts_rs::{Config, TS, TypeVisitor};
 
+use crate::list::{ScanPart, Top};
+
 /// `make generate` sets this environment variable, and the test then updates the file.
 const WRITE: &str = "KONTIKI_GENERATE";
 const FILE: &str = "web/src/generated/responses.ts";
@@ -15,28 +17,45 @@ const FIRST_LINE: &str =
 /// Visits the types that no other type contains. The types of their fields are found from there.
 fn visit_responses(types: &mut Declarations) {
     types.visit::<super::ViewResponse<()>>();
+    types.visit::<ScanPart<super::events::scan::Row>>();
+    types.visit::<Top<super::queue::status::Consumer>>();
+    types.visit::<super::access::Access<'static>>();
     types.visit::<super::access::roles::Row>();
+    types.visit::<super::access::rules::AddedRule>();
+    types.visit::<super::access::rules::DecisionView>();
     types.visit::<super::access::rules::Row<'static>>();
     types.visit::<super::access::users::Row<'static>>();
     types.visit::<super::access::users::UserView<'static>>();
+    types.visit::<super::backups::Expiring>();
     types.visit::<super::connections::View>();
-    types.visit::<super::events::scan::Row>();
+    types.visit::<super::events::store::Stores>();
     types.visit::<super::events::stream::State>();
     types.visit::<super::exchanges::graph::GraphView>();
     types.visit::<super::exchanges::path::PathView>();
+    types.visit::<super::forms::Schema>();
+    types.visit::<super::forms::layout::Field>();
     types.visit::<super::groups::detail::Group>();
     types.visit::<super::groups::list::Groups<'static>>();
     types.visit::<super::groups::reset::Change>();
+    types.visit::<super::history::PeaksView>();
+    types.visit::<super::history::SeriesView>();
     types.visit::<super::messages::ReportView<'static>>();
     types.visit::<super::overview::Overview>();
-    types.visit::<super::queue::messages::Row>();
-    types.visit::<super::queue::status::Setting>();
+    types.visit::<super::queue::messages::Detail>();
+    types.visit::<super::queue::messages::Group>();
+    types.visit::<super::queue::status::Links>();
+    types.visit::<super::queue::status::Queue<'static>>();
+    types.visit::<super::schemas::DefinitionView<'static>>();
+    types.visit::<super::schemas::SubjectRow>();
+    types.visit::<super::schemas::SubjectView>();
     types.visit::<super::session::SessionView<'static>>();
     types.visit::<super::shards::Shards>();
+    types.visit::<super::topic::describe::Consumers>();
     types.visit::<super::topic::describe::Partition>();
-    types.visit::<super::topic::records::Row>();
+    types.visit::<super::topic::describe::Topic<'static>>();
+    types.visit::<super::topic::records::RecordsPart>();
     types.visit::<super::topics::Row>();
-    types.visit::<super::transactions::Row>();
+    types.visit::<super::transactions::Unfinished>();
 }
 
 /// The declarations of the visited types.

@@ -86,6 +86,16 @@ pub(super) fn list(request: &ViewRequest<'_>) -> Result<String, Error> {
     )?)
 }
 
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "Decision"))]
+pub(in crate::views) struct DecisionView {
+    is_allowed: bool,
+    /// The kind of login that the decision is for.
+    #[cfg_attr(test, ts(type = "'password' | 'access-key' | 'token' | 'certificate'"))]
+    login: &'static str,
+    reason: String,
+}
+
 pub(super) fn check(request: &ViewRequest<'_>) -> Result<String, Error> {
     #[derive(Deserialize)]
     struct Params {
@@ -117,7 +127,7 @@ pub(super) fn check(request: &ViewRequest<'_>) -> Result<String, Error> {
     let question = Question { user: &user, login, right, kind, name: &resource };
     let Decision { is_allowed, login, reason } = request.session.check_permission(&question)?;
     let login = logins.iter().find(|(_, known)| *known == login).map_or("token", |it| it.0);
-    json(&serde_json::json!({ "is_allowed": is_allowed, "login": login, "reason": reason }))
+    json(&DecisionView { is_allowed, login, reason })
 }
 
 fn parse_right(name: &str) -> Result<Right, Error> {
@@ -134,6 +144,14 @@ fn parse_kind(name: &str) -> Result<Kind, Error> {
 
 fn quoted(text: &str) -> String {
     format!("{:?}", format!("{text:.40}"))
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(in crate::views) struct AddedRule {
+    number: String,
+    existed: bool,
+    warning: Option<String>,
 }
 
 pub(super) async fn add(request: &ViewRequest<'_>) -> Result<String, Error> {
@@ -174,8 +192,7 @@ pub(super) async fn add(request: &ViewRequest<'_>) -> Result<String, Error> {
     };
     let warning = rule_warning(&rule);
     let (number, existed) = request.session.add_rule(rule).await?;
-    let number = number.to_string();
-    json(&serde_json::json!({ "number": number, "existed": existed, "warning": warning }))
+    json(&AddedRule { number: number.to_string(), existed, warning })
 }
 
 pub(super) async fn delete(request: &ViewRequest<'_>) -> Result<String, Error> {

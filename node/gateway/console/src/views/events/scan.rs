@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::store;
 use crate::content::{Content, Decoder, PREVIEW_BYTES};
+use crate::list::ScanPart;
 use crate::request::{ViewRequest, json};
 
 /// The number of events in a step.
@@ -65,14 +66,6 @@ pub(in crate::views) struct Row {
     tags: Vec<String>,
     data: Content,
     metadata: Content,
-}
-
-#[derive(Serialize)]
-struct Step {
-    rows: Vec<Row>,
-    scanned: u64,
-    remaining: u64,
-    next: Option<String>,
 }
 
 /// Returns a store's events that pass the filters, newest first.
@@ -136,7 +129,8 @@ async fn step(
             metadata: Content::of(&content.metadata, limit),
         });
     }
-    json(&Step { rows, scanned, remaining, next: page.next.map(|next| next.to_string()) })
+    let next = page.next.map(|next| next.to_string());
+    json(&ScanPart { rows, scanned, remaining: Some(remaining), next })
 }
 
 /// Keeps the matching events of a store's page, and ends the page early at a limit.

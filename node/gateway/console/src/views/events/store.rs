@@ -4,19 +4,36 @@ use kontiki_broker::events::request::{Page, Read};
 use kontiki_broker::events::{DEFAULT_STORE, store_name};
 use kontiki_broker::{Error, Operation, Session};
 use kontiki_definitions::Owned;
-use serde_json::json;
+use serde::Serialize;
 
 use crate::request::{ViewRequest, json};
+use crate::views::ReadPermission;
 use crate::views::deadline::in_time;
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(in crate::views) struct Stores {
+    stores: Vec<Row>,
+    default: &'static str,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "StoreRow"))]
+struct Row {
+    name: String,
+    owner: Option<String>,
+    can: ReadPermission,
+}
 
 pub(super) fn list(request: &ViewRequest<'_>) -> Result<String, Error> {
     let session = request.session;
-    let row = |name: &String| {
-        let owner = Owned::Topic(name).owner(session);
-        json!({ "name": name, "owner": owner, "can": { "read": may_read(session, name) } })
+    let row = |name: String| Row {
+        owner: Owned::Topic(&name).owner(session),
+        can: ReadPermission { read: may_read(session, &name) },
+        name,
     };
-    let stores: Vec<_> = session.list_event_stores()?.iter().map(row).collect();
-    json(&json!({ "stores": stores, "default": DEFAULT_STORE }))
+    let stores = session.list_event_stores()?.into_iter().map(row).collect();
+    json(&Stores { stores, default: DEFAULT_STORE })
 }
 
 /// Reads a page of events. The broker creates the default store on first use, which a GET must not

@@ -2,7 +2,7 @@
 //! and choices come from the tables of settings.
 
 use kontiki_broker::topics::settings::{Description, Values};
-use serde_json::{Value, json};
+use serde::Serialize;
 
 /// The order of a form's settings. Settings that are not listed follow these.
 pub(super) struct Layout {
@@ -85,27 +85,38 @@ pub(super) const QUEUE: Layout = Layout {
 const CHOICES: &[&str] =
     &["true", "false", "reject", "reject-dead-letter", "drop-head", "dead-letter-head"];
 
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "SettingDefinition"))]
+pub(in crate::views) struct Field {
+    name: &'static str,
+    description: String,
+    default: String,
+    /// The keywords that the setting accepts; none for a number or a name.
+    choices: Vec<&'static str>,
+    is_common: bool,
+}
+
 impl Layout {
     /// Returns the fields of a form with these settings.
-    pub(super) fn fields(&self, mut settings: Vec<Description>) -> Vec<Value> {
+    pub(super) fn fields(&self, mut settings: Vec<Description>) -> Vec<Field> {
         let order = [self.common, self.others].concat();
         settings.sort_by_key(|setting| position(&order, setting.name));
         settings.into_iter().map(|setting| self.field(setting)).collect()
     }
 
-    fn field(&self, setting: Description) -> Value {
+    fn field(&self, setting: Description) -> Field {
         let mut choices = match setting.values {
             Values::Keywords(words) => words,
             Values::Integers(_) | Values::Decimals(_) | Values::Text => Vec::new(),
         };
         choices.sort_by_key(|choice| position(CHOICES, choice));
-        json!({
-            "name": setting.name,
-            "description": setting.summary.replace('`', ""),
-            "default": setting.default,
-            "choices": choices,
-            "is_common": self.common.contains(&setting.name),
-        })
+        Field {
+            name: setting.name,
+            description: setting.summary.replace('`', ""),
+            default: setting.default,
+            choices,
+            is_common: self.common.contains(&setting.name),
+        }
     }
 }
 

@@ -7,12 +7,12 @@ use kontiki_broker::inspection::QueueScan;
 use kontiki_broker::queues::{DeliveryState, Message, offset_of, origin};
 use kontiki_broker::{Code, Error, Kind, Session};
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
 use super::seek::offset_at;
 use super::with_timeout;
-use crate::content::{Content, DETAIL_BYTES, Decoder, PREVIEW_BYTES, headers};
-use crate::request::{ViewRequest, json as to_json};
+use crate::content::{Content, DETAIL_BYTES, Decoder, Header, PREVIEW_BYTES, headers};
+use crate::list::ScanPart;
+use crate::request::{ViewRequest, json};
 
 /// The number of rows in one response.
 const ROWS_MAX: u32 = 50;
@@ -59,7 +59,7 @@ struct MessageParams {
 
 #[derive(Serialize)]
 #[cfg_attr(test, derive(ts_rs::TS), ts(rename = "Message"))]
-pub(in crate::views) struct Row {
+struct Row {
     id: String,
     offset: Option<String>,
     #[cfg_attr(test, ts(type = "'available' | 'leased' | 'scheduled' | 'moving' | 'kept'"))]
@@ -136,19 +136,20 @@ async fn rows(
 }
 
 /// Serializes one part of a scan, for `useScan`.
-fn part(
-    rows: &[impl Serialize],
+fn part<T: Serialize>(
+    rows: Vec<T>,
     scanned: u64,
     filter_errors: u64,
     next: Option<u64>,
 ) -> Result<String, Error> {
-    to_json(&json!({
-        "rows": rows,
-        "scanned": scanned,
-        "filter_errors": filter_errors,
-        "remaining": null,
-        "next": next.map(|next| next.to_string()),
-    }))
+    #[derive(Serialize)]
+    struct Part<R> {
+        #[serde(flatten)]
+        scan: ScanPart<R>,
+        filter_errors: u64,
+    }
+    let next = next.map(|next| next.to_string());
+    json(&Part { scan: ScanPart { rows, scanned, remaining: None, next }, filter_errors })
 }
 
 pub(super) async fn browse(request: &ViewRequest<'_>) -> Result<String, Error> {
@@ -156,7 +157,7 @@ pub(super) async fn browse(request: &ViewRequest<'_>) -> Result<String, Error> {
     let scan = request.params::<ScanParams>()?.into_scan(session, ROWS_MAX).await?;
     let name = scan.queue.clone();
     let page = with_timeout(&name, session.scan_queue(scan)).await?;
-    part(&rows(request, &name, &page.messages).await, page.scanned, page.filter_errors, page.next)
+    part(rows(request, &name, &page.messages).await, page.scanned, page.filter_errors, page.next)
 }
 
 /// Returns the messages that have arrived since the previous step. It skips what one step cannot
@@ -172,7 +173,7 @@ pub(super) async fn follow(request: &ViewRequest<'_>) -> Result<String, Error> {
     let page = with_timeout(&name, session.scan_queue(scan)).await?;
     let last = page.messages.last().and_then(|(message, _)| offset_of(&message.message_id));
     let next = last.map_or(end, |last| end.max(last.0 + 1));
-    part(&rows(request, &name, &page.messages).await, page.scanned, page.filter_errors, Some(next))
+    part(rows(request, &name, &page.messages).await, page.scanned, page.filter_errors, Some(next))
 }
 
 /// Returns the ids of the matching messages, as one row. A page deletes by id, so that it deletes
@@ -182,24 +183,42 @@ pub(super) async fn ids(request: &ViewRequest<'_>) -> Result<String, Error> {
     let scan = request.params::<ScanParams>()?.into_scan(session, IDS_MAX).await?;
     let page = with_timeout(&scan.queue.clone(), session.scan_queue(scan)).await?;
     let ids: Vec<&str> = page.messages.iter().map(|(it, _)| it.message_id.as_str()).collect();
-    part(&[ids], page.scanned, page.filter_errors, page.next)
+    part(vec![ids], page.scanned, page.filter_errors, page.next)
+}
+
+/// Dead letters with the same reason and origin.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "MessageGroup"))]
+pub(in crate::views) struct Group {
+    reason: String,
+    origin: String,
+    count: u64,
+    oldest_ms: i64,
+    newest_ms: i64,
+    /// The CEL expression that selects the group.
+    filter: String,
 }
 
 pub(super) async fn summary(request: &ViewRequest<'_>) -> Result<String, Error> {
     let session = request.session;
     let scan = request.params::<ScanParams>()?.into_scan(session, IDS_MAX).await?;
     let page = with_timeout(&scan.queue.clone(), session.summarize_queue(scan)).await?;
-    let groups = page.groups.iter().map(|group| {
-        json!({
-            "reason": group.reason,
-            "origin": group.origin,
-            "count": group.count,
-            "oldest_ms": group.oldest_ms,
-            "newest_ms": group.newest_ms,
-            "filter": group.filter,
-        })
+    let groups = page.groups.into_iter().map(|group| Group {
+        reason: group.reason,
+        origin: group.origin,
+        count: group.count,
+        oldest_ms: group.oldest_ms,
+        newest_ms: group.newest_ms,
+        filter: group.filter,
     });
-    part(&groups.collect::<Vec<_>>(), page.scanned, page.filter_errors, page.next)
+    part(groups.collect(), page.scanned, page.filter_errors, page.next)
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "MessageDetail"))]
+pub(in crate::views) struct Detail {
+    message: Row,
+    headers: Vec<Header>,
 }
 
 pub(super) async fn detail(request: &ViewRequest<'_>) -> Result<String, Error> {
@@ -207,7 +226,7 @@ pub(super) async fn detail(request: &ViewRequest<'_>) -> Result<String, Error> {
     let mut decoder = Decoder::new(request, &name);
     let row = Box::pin(Row::of(&mut decoder, &name, &found, DETAIL_BYTES)).await;
     let all = found.0.headers.iter().map(|header| (&header.name, header.value.as_ref()));
-    to_json(&json!({ "message": row, "headers": headers(all) }))
+    json(&Detail { message: row, headers: headers(all) })
 }
 
 pub(super) async fn body(request: &ViewRequest<'_>) -> Result<Bytes, Error> {

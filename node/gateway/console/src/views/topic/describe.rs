@@ -6,13 +6,12 @@ use kontiki_broker::topics::{PartitionDescription, PartitionSize};
 use kontiki_broker::{Error, Operation};
 use kontiki_definitions::Owned;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 use tokio::time::Instant;
 
-use crate::list::{Column, ListQuery};
+use crate::list::{Column, ListQuery, Top};
 use crate::request::{ViewRequest, json};
 use crate::views::backups::Grace;
-use crate::views::{Rates, sort_key};
+use crate::views::{Rates, Setting, sort_key};
 
 /// The sizes of partitions whose leaders do not respond in this time are shown as unknown.
 const SIZES_TIMEOUT: Duration = Duration::from_secs(2);
@@ -34,6 +33,32 @@ async fn describe(
     if topic.is_queue { Err(Error::unknown_topic(name)) } else { Ok(topic.partitions) }
 }
 
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(in crate::views) struct Topic<'a> {
+    partitions: usize,
+    /// The number of partitions whose leaders did not respond.
+    unavailable: usize,
+    owner: Option<String>,
+    grace: Option<Grace>,
+    records: Option<u64>,
+    bytes: Option<u64>,
+    flow: Option<Rates>,
+    silent: &'a [u32],
+    settings: Vec<Setting>,
+    can: Can,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "TopicPermissions"))]
+struct Can {
+    read: bool,
+    write: bool,
+    add_partitions: bool,
+    alter: bool,
+    delete: bool,
+}
+
 pub(super) async fn topic(request: &ViewRequest<'_>) -> Result<String, Error> {
     let Named { name } = request.params()?;
     let session = request.session;
@@ -43,33 +68,35 @@ pub(super) async fn topic(request: &ViewRequest<'_>) -> Result<String, Error> {
     if session.can(Operation::DescribeTopic, &name) {
         (settings, _) = session.topic_settings(&name).await?;
     }
-    let settings = settings.iter().map(|it| {
-        let (value, default, is_default) = (&it.value, &it.default, it.value == it.default);
-        json!({ "name": it.name, "value": value, "default": default, "is_default": is_default })
+    let settings = settings.into_iter().map(|it| Setting {
+        name: it.name.to_owned(),
+        is_default: it.value == it.default,
+        value: it.value,
+        default: Some(it.default),
     });
     let total = |of: fn(PartitionSize) -> u64| -> Option<u64> {
         partitions.iter().map(|partition| partition.size.map(of)).sum()
     };
     let flow = activity.topics().find(|topic| topic.topic == name).and_then(|topic| topic.flow);
     let may = |operation| session.can(operation, &name);
-    json(&json!({
-        "partitions": partitions.len(),
-        "unavailable": partitions.iter().filter(|partition| partition.size.is_none()).count(),
-        "owner": Owned::Topic(&name).owner(session),
-        "grace": Grace::of(&name, session),
-        "records": total(|size| size.records),
-        "bytes": total(|size| size.bytes),
-        "flow": flow.map(Rates::from),
-        "silent": activity.unresponsive(),
-        "settings": settings.collect::<Vec<_>>(),
-        "can": {
-            "read": may(Operation::Fetch),
-            "write": may(Operation::Produce),
-            "add_partitions": may(Operation::AddPartitions),
-            "alter": may(Operation::AlterTopic),
-            "delete": may(Operation::DeleteTopic),
+    json(&Topic {
+        partitions: partitions.len(),
+        unavailable: partitions.iter().filter(|partition| partition.size.is_none()).count(),
+        owner: Owned::Topic(&name).owner(session),
+        grace: Grace::of(&name, session),
+        records: total(|size| size.records),
+        bytes: total(|size| size.bytes),
+        flow: flow.map(Rates::from),
+        silent: activity.unresponsive(),
+        settings: settings.collect(),
+        can: Can {
+            read: may(Operation::Fetch),
+            write: may(Operation::Produce),
+            add_partitions: may(Operation::AddPartitions),
+            alter: may(Operation::AlterTopic),
+            delete: may(Operation::DeleteTopic),
         },
-    }))
+    })
 }
 
 #[derive(Clone, Serialize)]
@@ -108,6 +135,31 @@ pub(super) async fn partitions(request: &ViewRequest<'_>) -> Result<String, Erro
     json(&query.select(rows.iter(), |row| &row.name, &COLUMNS, Partition::clone)?)
 }
 
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "TopicConsumers"))]
+pub(in crate::views) struct Consumers {
+    groups: Top<Group>,
+    subscriptions: Top<Subscription>,
+    has_all_groups: bool,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "TopicGroup"))]
+struct Group {
+    name: String,
+    state: &'static str,
+    members: u32,
+    lag: Option<u64>,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "TopicSubscription"))]
+struct Subscription {
+    name: String,
+    pattern: String,
+    lag: Option<u64>,
+}
+
 /// Lists the groups and durable subscriptions that read the topic, with the largest lag first.
 pub(super) async fn consumers(request: &ViewRequest<'_>) -> Result<String, Error> {
     let Named { name } = request.params()?;
@@ -116,32 +168,29 @@ pub(super) async fn consumers(request: &ViewRequest<'_>) -> Result<String, Error
     let groups = activity.groups().filter_map(|group| {
         Some((group.topics.iter().find(|topic| topic.topic == name)?.lag, group))
     });
-    let groups = most_behind(groups, |lag, group| {
-        let (name, state) = (&group.group, group.state());
-        json!({ "name": name, "state": state, "members": group.members, "lag": lag })
+    let groups = most_behind(groups, |lag, group| Group {
+        name: group.group.clone(),
+        state: group.state(),
+        members: group.members,
+        lag,
     });
     let subscriptions = activity.subscriptions();
     let subscriptions = subscriptions.filter(|it| names.binary_search(&it.subscription).is_ok());
     let subscriptions = subscriptions.map(|it| (it.lag.map(|lag| lag.0), it));
-    let subscriptions = most_behind(
-        subscriptions,
-        |lag, it| json!({ "name": it.subscription, "pattern": it.pattern, "lag": lag }),
-    );
-    json(&json!({
-        "groups": groups,
-        "subscriptions": subscriptions,
-        "has_all_groups": activity.has_all_groups(),
-    }))
+    let subscriptions = most_behind(subscriptions, |lag, it| Subscription {
+        name: it.subscription.clone(),
+        pattern: it.pattern.clone(),
+        lag,
+    });
+    json(&Consumers { groups, subscriptions, has_all_groups: activity.has_all_groups() })
 }
 
 /// Returns the rows with the largest lag, and the number of all. Unknown lag comes first.
-fn most_behind<T>(
+fn most_behind<T, R>(
     all: impl Iterator<Item = (Option<u64>, T)>,
-    row: impl Fn(Option<u64>, T) -> serde_json::Value,
-) -> serde_json::Value {
+    row: impl Fn(Option<u64>, T) -> R,
+) -> Top<R> {
     let mut all: Vec<_> = all.collect();
     all.sort_by_key(|(lag, _)| lag.map(std::cmp::Reverse));
-    let total = all.len();
-    let rows = all.into_iter().take(CONSUMERS_MAX).map(|(lag, one)| row(lag, one));
-    json!({ "rows": rows.collect::<Vec<_>>(), "total": total })
+    Top::of(all.into_iter().map(|(lag, one)| row(lag, one)), CONSUMERS_MAX)
 }

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::content::{Content, DETAIL_BYTES, Decoder, Header, PREVIEW_BYTES, headers};
+use crate::list::ScanPart;
 use crate::request::{ViewRequest, json};
 
 /// The rows of one response.
@@ -88,7 +89,7 @@ impl ScanQuery {
 
 #[derive(Serialize)]
 #[cfg_attr(test, derive(ts_rs::TS), ts(rename = "TopicRecord"))]
-pub(in crate::views) struct Row {
+struct Row {
     partition: u32,
     offset: String,
     time_ms: i64,
@@ -126,6 +127,21 @@ impl Row {
     }
 }
 
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(in crate::views) struct RecordsPart {
+    #[serde(flatten)]
+    scan: ScanPart<Row>,
+    /// The number of records that a live scan has left out.
+    skipped: u64,
+    /// The number of partitions that did not respond.
+    unavailable: u64,
+    /// The number of records that were deleted before the scan reached them.
+    deleted: u64,
+    /// The number of records from the start of an open transaction on.
+    withheld: u64,
+}
+
 pub(super) async fn browse(request: &ViewRequest<'_>) -> Result<String, Error> {
     let browse = request.params::<ScanQuery>()?.into_browse()?;
     let page = request.session.browse_topic(&browse).await?;
@@ -138,16 +154,13 @@ pub(super) async fn browse(request: &ViewRequest<'_>) -> Result<String, Error> {
             Row::stored(record, PREVIEW_BYTES)
         });
     }
-    json(&serde_json::json!({
-        "rows": rows,
-        "scanned": page.scanned,
-        "remaining": page.remaining,
-        "skipped": page.skipped,
-        "unavailable": page.omitted.unavailable,
-        "deleted": page.omitted.deleted,
-        "withheld": page.omitted.withheld,
-        "next": page.next,
-    }))
+    json(&RecordsPart {
+        scan: ScanPart { rows, scanned: page.scanned, remaining: page.remaining, next: page.next },
+        skipped: page.skipped,
+        unavailable: page.omitted.unavailable,
+        deleted: page.omitted.deleted,
+        withheld: page.omitted.withheld,
+    })
 }
 
 #[derive(Deserialize)]

@@ -4,24 +4,13 @@ import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import { useApi } from '../api';
 import { age, bytes, count, rate, time } from '../format';
+import type { History } from '../generated/responses';
 import { hrefWith, useQuery } from '../router';
 import { Loaded } from './page';
 import { type Color, Plot, type Values } from './plot';
 import './chart.css';
 
 type Kind = 'cluster' | 'queue' | 'topic' | 'group' | 'subscription';
-
-interface History {
-  state: 'recorded' | 'disabled' | 'dropped';
-  start_ms: number;
-  step_ms: number;
-  /** The time between samples. It grows with the number of objects. */
-  interval_ms: number | null;
-  /** The values of the metrics that apply to the object and that the user may see. */
-  series: Record<string, Values | undefined>;
-  /** Whether the totals cover only the objects that the user may describe. */
-  is_filtered: boolean;
-}
 
 interface Definition {
   title: string;

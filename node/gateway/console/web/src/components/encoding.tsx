@@ -3,18 +3,17 @@
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import { useApi } from '../api';
+import type { DestinationSchema } from '../generated/responses';
 import { Field } from './action';
 import { Name } from './text';
 
-interface Schema {
-  subject: string;
-  version: number;
-  format: 'Avro' | 'Json' | 'Protobuf';
-  /** False if the destination validates plain JSON, which its consumers probably expect. */
-  is_automatic: boolean;
-}
-
-function Subject({ part, schema }: { part: string; schema?: Schema | null }): VNode | null {
+function Subject({
+  part,
+  schema,
+}: {
+  part: string;
+  schema?: DestinationSchema | null;
+}): VNode | null {
   if (!schema) return null;
   const { subject, version, format } = schema;
   return (
@@ -28,7 +27,7 @@ function Subject({ part, schema }: { part: string; schema?: Schema | null }): VN
 /** Without a `destination`, as for an exchange, the schema is known only when sending. */
 export function EncodingFields({ destination }: { destination?: string }): VNode | null {
   const path = destination ? 'form/schemas' : null;
-  const { data } = useApi<Record<'key' | 'value', Schema | null>>(
+  const { data } = useApi<Record<'key' | 'value', DestinationSchema | null>>(
     path,
     { name: destination },
     { intervalMs: 0 },

@@ -4,7 +4,7 @@ import type { VNode } from 'preact';
 import type { Column } from './table';
 import { Name } from './text';
 
-export interface Owned {
+interface Owned {
   owner: string | null;
 }
 

@@ -5,23 +5,13 @@ import type { VNode } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { get, toApiError } from '../api';
 import { count } from '../format';
+import type { ScanPart } from '../generated/responses';
 import { href, type Params } from '../router';
 import { Field } from './action';
 import { ErrorText } from './text';
 
 /** A scan pauses after this many records, until the user continues it. */
 const SCANNED_MAX = 1_000_000;
-
-/** The response of a route that takes the query parameter `cursor`. */
-export interface ScanPart<T> {
-  rows: T[];
-  /** The number of records that this request examined. */
-  scanned: number;
-  /** An estimate of the records that are left; null if unknown. */
-  remaining: number | null;
-  /** The cursor of the next part; null at the end. */
-  next: string | null;
-}
 
 export interface Scan<T> extends ScanPart<T> {
   isRunning: boolean;

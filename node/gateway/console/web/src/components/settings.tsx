@@ -4,17 +4,12 @@ import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import { useApi } from '../api';
 import { age, bytes, UNKNOWN } from '../format';
-import type { QueueSetting } from '../generated/responses';
+import type { Setting, SettingDefinition } from '../generated/responses';
 import { Field, type Values } from './action';
 import { Loaded } from './page';
 import { type Column, Table } from './table';
 import { Badges, Name } from './text';
 import './settings.css';
-
-export interface Setting extends QueueSetting {
-  /** The value after a reset, which for a topic depends on how it was created. */
-  default?: string;
-}
 
 /** Returns a duration or size in a readable unit. */
 function readable({ name, value }: Pick<Setting, 'name' | 'value'>): string | undefined {
@@ -52,18 +47,14 @@ export function SettingsTable({ settings }: { settings: Setting[] }): VNode {
   );
 }
 
-/** A row of `/api/form/settings`. */
-interface Definition {
-  name: string;
-  description: string;
-  default: string;
-  /** The keywords that it accepts; none for a number or a name. */
-  choices: string[];
-  is_common: boolean;
-}
-
 /** `value` is empty if the setting has its default. */
-function SettingField({ definition, value }: { definition: Definition; value: string }): VNode {
+function SettingField({
+  definition,
+  value,
+}: {
+  definition: SettingDefinition;
+  value: string;
+}): VNode {
   const { name, description, choices, default: usual } = definition;
   const shown = readable({ name, value: usual }) ?? (usual || 'none');
   return (
@@ -86,7 +77,7 @@ function SettingField({ definition, value }: { definition: Definition; value: st
 }
 
 /** Describes a setting whose name a user chose. */
-const custom = (name: string): Definition => ({
+const custom = (name: string): SettingDefinition => ({
   name,
   description: name.startsWith('label.') ? 'Free text.' : 'The handling of this error class.',
   default: '',
@@ -102,24 +93,25 @@ interface SettingsFieldsProps {
 
 /** Fields for the form of an `Action`: the common and the changed settings, then all others. */
 export function SettingsFields({ kind, settings = [] }: SettingsFieldsProps): VNode {
-  const state = useApi<Definition[]>('form/settings', { kind }, { intervalMs: 0 });
+  const state = useApi<SettingDefinition[]>('form/settings', { kind }, { intervalMs: 0 });
   // Another user's change must neither replace what was typed, nor be undone by this form.
   const [changed] = useState(
     () => new Map(settings.filter((it) => !it.is_default).map((it) => [it.name, it.value])),
   );
-  const isFirst = ({ name, is_common }: Definition): boolean => is_common || changed.has(name);
-  const withOwnDefault = (definition: Definition): Definition => ({
+  const isFirst = ({ name, is_common }: SettingDefinition): boolean =>
+    is_common || changed.has(name);
+  const withOwnDefault = (definition: SettingDefinition): SettingDefinition => ({
     ...definition,
     default: settings.find((it) => it.name === definition.name)?.default ?? definition.default,
   });
-  const fields = (definitions: Definition[]): VNode => (
+  const fields = (definitions: SettingDefinition[]): VNode => (
     <div class="settings-fields">
       {definitions.map(withOwnDefault).map((it) => (
         <SettingField key={it.name} definition={it} value={changed.get(it.name) ?? ''} />
       ))}
     </div>
   );
-  const form = (known: Definition[]): VNode => {
+  const form = (known: SettingDefinition[]): VNode => {
     const named = [...changed.keys()].filter((name) => known.every((it) => it.name !== name));
     return (
       <>

@@ -1,5 +1,15 @@
 // Generated from the structs in src/views by `make generate`: do not edit.
 
+export type Access = { has_logins: boolean, own_roles: Array<string>,
+/**
+ * The names of all roles; empty without `can.describe`.
+ */
+roles: Array<string>, can: AccessPermissions, };
+
+export type AccessPermissions = { describe: boolean, alter: boolean, };
+
+export type AddedRule = { number: string, existed: boolean, warning: string | null, };
+
 /**
  * The point in time of a copy of the data.
  */
@@ -80,6 +90,16 @@ total: number, found: number,
  */
 page: number, pages: number, };
 
+export type Consumer = { name: string, address: string, protocol: string,
+/**
+ * Null if the leases do not name the consumer.
+ */
+leased: number | null, held_s: number | null,
+/**
+ * Null while the consumer is connected.
+ */
+seen_s: number | null, };
+
 /**
  * A preview of bytes.
  */
@@ -95,7 +115,21 @@ problem?: string, };
 
 export type ContentFormat = "text" | "json" | "decoded" | "hex";
 
+export type Converter = { from: string, to: string, patch: Content, owner: string | null, };
+
 export type CopyProgress = { node: number, sent_bytes: number, remaining_bytes: number | null, };
+
+export type Decision = { is_allowed: boolean,
+/**
+ * The kind of login that the decision is for.
+ */
+login: 'password' | 'access-key' | 'token' | 'certificate', reason: string, };
+
+export type DestinationSchema = { subject: string, version: number, format: 'Avro' | 'Json' | 'Protobuf',
+/**
+ * False if the destination validates plain JSON, which its consumers probably expect.
+ */
+is_automatic: boolean, };
 
 export type Disk = { free: number, total: number, low: boolean, };
 
@@ -110,6 +144,12 @@ options: Array<string>,
 bindings: number, };
 
 export type ExchangePermissions = { bind: boolean, publish: boolean, delete: boolean, };
+
+export type Expiring = { name: string, kind: 'topic' | 'queue' | 'event store',
+/**
+ * An estimate of the records or messages that are deleted when the period ends.
+ */
+expiring: number, also: Array<string>, };
 
 export type Failed = { topic: string, queue: string,
 /**
@@ -210,6 +250,24 @@ export type Header = { name: string, value: Content | null, };
  */
 export type Health = { level: Note['level'], text: string, };
 
+export type History = {
+/**
+ * `dropped` if the memory limit may have removed values.
+ */
+state: 'recorded' | 'disabled' | 'dropped', start_ms: number, step_ms: number,
+/**
+ * The time between samples. It grows with the number of objects.
+ */
+interval_ms: number | null,
+/**
+ * The values of the metrics that apply to the object and that the user may see.
+ */
+series: Record<string, (number | null)[] | undefined>,
+/**
+ * Whether the totals cover only the objects that the user may describe.
+ */
+is_filtered: boolean, };
+
 export type Holding = { count: number, kind: 'partitions' | 'leases' | 'offsets' | 'messages' | 'records', name: string, };
 
 export type Holdings = { rows: Array<Holding>,
@@ -254,6 +312,17 @@ until_ms: number | null, deliveries: number, failures: number, priority: number,
  * These three are set in a dead letter.
  */
 reason: string | null, origin: string | null, error: string | null, };
+
+export type MessageDetail = { message: Message, headers: Array<Header>, };
+
+/**
+ * Dead letters with the same reason and origin.
+ */
+export type MessageGroup = { reason: string, origin: string, count: number, oldest_ms: number, newest_ms: number,
+/**
+ * The CEL expression that selects the group.
+ */
+filter: string, };
 
 /**
  * Texts that do not apply to the kind of step are empty.
@@ -325,10 +394,34 @@ export type Path = { steps: Array<PathStep>, is_truncated: boolean, destinations
 
 export type PathStep = { source: string, to: Target, is_alternate: boolean, };
 
+export type Peak = { name: string, peak: number, time_ms: number, latest: number | null, is_deleted: boolean, };
+
+export type Peaks = { queues: Array<Peak>, groups: Array<Peak>, subscriptions: Array<Peak>,
+/**
+ * The bytes in use and their limit; null if the user may not describe the cluster.
+ */
+memory: [number, number] | null, dropped_ms: number | null, };
+
 /**
  * A finding on its object's page.
  */
 export type Problem = { level: Note['level'], text: string, advice: string, clients: Array<string>, };
+
+export type Queue = { name: string, is_dead_letter: boolean, owner: string | null, grace: Grace | null, problems: Array<Problem>,
+/**
+ * Null if the queue's leader did not respond, like `redrives`.
+ */
+stats: QueueStats | null, flow: Rates | null, length_max: number | null, bytes_max: number | null, settings: Array<Setting>,
+/**
+ * Newest first.
+ */
+redrives: Array<Redrive> | null, can: QueuePermissions, };
+
+export type QueueBinding = { id: string, exchange: string, key: string, has_conditions: boolean, };
+
+export type QueueLinks = { sources: Array<string>, source_count: number, bindings: Array<QueueBinding>, has_more_bindings: boolean, };
+
+export type QueuePermissions = { read: boolean, browse: boolean, redrive: boolean, write: boolean, alter: boolean, delete: boolean, };
 
 export type QueueRow = { name: string, notes: Array<Note>, is_dead_letter: boolean, oldest_s: number | null, consumers: number | null, bytes: number | null, flow: Rates | null, available: number | null, leased: number | null, scheduled: number | null,
 /**
@@ -340,7 +433,23 @@ moving: number | null,
  */
 held: number | null, };
 
-export type QueueSetting = { name: string, value: string, is_default: boolean, };
+export type QueueStats = { available: number, leased: number, scheduled: number, moving: number,
+/**
+ * Expired messages that a grace period keeps.
+ */
+held: number,
+/**
+ * Dead letters that have no target.
+ */
+kept: number, bytes: number,
+/**
+ * The figures that `length_max` and `bytes_max` limit.
+ */
+counted_messages: number | null, counted_bytes: number | null, oldest_s: number | null, consumers: number, active_consumer: string | null, created_ms: number, sent: number, delivered: number, acknowledged: number, leases_ended: number, moved: number, dropped: number, purged: number,
+/**
+ * The mean time from the last delivery to the acknowledgement.
+ */
+processing_ms: number | null, };
 
 export type QueueTotals = { count: number, flow: Rates | null,
 /**
@@ -361,7 +470,45 @@ held: number | null, };
  */
 export type Rates = { records_in: number, bytes_in: number, records_out: number, bytes_out: number, };
 
+export type ReadPermission = { read: boolean, };
+
 export type Reader = { kind: 'group' | 'subscription', name: string, next_offset: string, has_passed: boolean, };
+
+export type RecordsPart = {
+/**
+ * The number of records that a live scan has left out.
+ */
+skipped: number,
+/**
+ * The number of partitions that did not respond.
+ */
+unavailable: number,
+/**
+ * The number of records that were deleted before the scan reached them.
+ */
+deleted: number,
+/**
+ * The number of records from the start of an open transaction on.
+ */
+withheld: number, rows: Array<TopicRecord>,
+/**
+ * The number of records that this request examined.
+ */
+scanned: number,
+/**
+ * An estimate of the records that are left; null if unknown.
+ */
+remaining: number | null,
+/**
+ * The cursor of the next part; null at the end.
+ */
+next: string | null, };
+
+export type Redrive = { number: string, status: 'running' | 'completed' | 'cancelling' | 'cancelled' | 'failed', is_active: boolean, dry_run: boolean,
+/**
+ * Null for the original queue of each message.
+ */
+target: string | null, started_ms: number, per_second: number, total: number, examined: number, moved: number, stranded: number, filter_errors: number, failure: string | null, };
 
 export type ReplicaMove = { shard: number, from: Array<number>, to: Array<number>, reason: string, is_started: boolean, is_blocked: boolean, waits_for: string | null,
 /**
@@ -386,6 +533,37 @@ user: string | null, role: string | null, rights: Array<string>, kind: string,
  * A name, or a prefix followed by `*`.
  */
 pattern: string, is_acl: boolean, owner: string | null, };
+
+/**
+ * The response of a route that takes the query parameter `cursor`.
+ */
+export type ScanPart<T> = { rows: Array<T>,
+/**
+ * The number of records that this request examined.
+ */
+scanned: number,
+/**
+ * An estimate of the records that are left; null if unknown.
+ */
+remaining: number | null,
+/**
+ * The cursor of the next part; null at the end.
+ */
+next: string | null, };
+
+export type SchemaDefinition = { format: string, text: string, references: Array<SchemaReference>,
+/**
+ * Confluent's metadata and rules as JSON; empty if there are none.
+ */
+metadata: string, rule_set: string, };
+
+export type SchemaReference = { name: string, subject: string, version: number, };
+
+export type SchemaVersion = { version: number, id: number, label: string, format: string, is_deleted: boolean, created_ms: number,
+/**
+ * Null if the user may not read the schema.
+ */
+references: number | null, owner: string | null, };
 
 export type SessionView = { version: string,
 /**
@@ -413,6 +591,21 @@ write_refusal: string | null,
  */
 refusal: string | null, };
 
+/**
+ * A setting of a topic or queue.
+ */
+export type Setting = { name: string, value: string,
+/**
+ * The value after a reset. Only topics have it, where it depends on how they were created.
+ */
+default?: string, is_default: boolean, };
+
+export type SettingDefinition = { name: string, description: string, default: string,
+/**
+ * The keywords that the setting accepts; none for a number or a name.
+ */
+choices: Array<string>, is_common: boolean, };
+
 export type Shard = { name: string, notes: Array<Note>, leader: number | null, replicas: Array<Note>, partitions: number,
 /**
  * The approximate size of one replica on disk.
@@ -433,7 +626,11 @@ total: number, found: number,
  */
 page: number, pages: number, };
 
+export type StoreRow = { name: string, owner: string | null, can: ReadPermission, };
+
 export type StoredEvent = { stream: string, revision: string, position: string, id: string, type: string, time_ms: number, tags: Array<string>, data: Content, metadata: Content, };
+
+export type Stores = { stores: Array<StoreRow>, default: string, };
 
 export type StreamState = { status: 'not_found' | 'exists' | 'deleted' | 'tombstoned',
 /**
@@ -449,6 +646,18 @@ first_revision: string | null, first_ms: number | null,
  */
 count_max: string | null, age_seconds_max: number | null, truncate_before: string | null, };
 
+export type Subject = {
+/**
+ * The newest versions, newest first.
+ */
+versions: Array<SchemaVersion>, total: number, compatibility: string, mode: string, settings_owner: string | null, converters: Array<Converter>, can: ReadPermission, };
+
+export type SubjectRow = { name: string, format: string,
+/**
+ * The number of live versions.
+ */
+versions: number, latest: number, created_ms: number, compatibility: string, };
+
 export type Subscription = { name: string, notes: Array<Note>, pattern: string, behind: number | null, oldest_s: number | null,
 /**
  * The node that the subscription's consumer is connected to.
@@ -457,7 +666,24 @@ attached: number | null, is_feed: boolean, owner: string | null, };
 
 export type Target = { "kind": "queue", "name": string } | { "kind": "topic", "name": string } | { "kind": "exchange", "name": string };
 
+/**
+ * The first rows of a list that has no pages.
+ */
+export type Top<T> = { rows: Array<T>, total: number, };
+
+export type Topic = { partitions: number,
+/**
+ * The number of partitions whose leaders did not respond.
+ */
+unavailable: number, owner: string | null, grace: Grace | null, records: number | null, bytes: number | null, flow: Rates | null, silent: Array<number>, settings: Array<Setting>, can: TopicPermissions, };
+
+export type TopicConsumers = { groups: Top<TopicGroup>, subscriptions: Top<TopicSubscription>, has_all_groups: boolean, };
+
+export type TopicGroup = { name: string, state: string, members: number, lag: number | null, };
+
 export type TopicPartition = { name: string, shard: number, leader: number | null, replicas: Array<number>, start: string | null, end: string | null, records: number | null, bytes: number | null, };
+
+export type TopicPermissions = { read: boolean, write: boolean, add_partitions: boolean, alter: boolean, delete: boolean, };
 
 export type TopicRecord = { partition: number, offset: string, time_ms: number, key: Content | null,
 /**
@@ -470,6 +696,8 @@ value: Content | null,
 headers?: Array<Header>, };
 
 export type TopicRow = { name: string, partitions: number, records: number | null, bytes: number | null, flow: Rates | null, };
+
+export type TopicSubscription = { name: string, pattern: string, lag: number | null, };
 
 export type Totals = { count: number, flow: Rates | null, };
 
@@ -492,6 +720,12 @@ timeout: number | null, shards: Array<number>,
 holdings: Holdings | null, can: TransactionPermissions, };
 
 export type TransactionPermissions = { decide: boolean, };
+
+export type Unfinished = { list: ListPage<Transaction>, is_truncated: boolean,
+/**
+ * The shards that did not respond.
+ */
+unavailable: Array<number>, };
 
 export type User = { name: string, is_stored: boolean, is_file_administrator: boolean, roles: Array<string>, is_disabled: boolean, has_password: boolean,
 /**

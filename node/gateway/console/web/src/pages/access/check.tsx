@@ -6,16 +6,10 @@ import { useApi } from '../../api';
 import { Field } from '../../components/action';
 import { enteredName, visibleName } from '../../components/content';
 import { Badges, ErrorText, Prose } from '../../components/text';
+import type { Decision } from '../../generated/responses';
 import { hrefWith, navigate, type Params, useQuery } from '../../router';
 import { KINDS, RIGHTS, UNNAMED_KINDS } from './model';
 import { Options } from './parts';
-
-interface Decision {
-  is_allowed: boolean;
-  /** The kind of login that the answer is for. */
-  login: keyof typeof LOGINS;
-  reason: string;
-}
 
 const LOGINS = {
   password: 'a password',

@@ -1,13 +1,4 @@
-// The data of the access routes.
-
-/** The response of `/api/access`. */
-export interface Access {
-  has_logins: boolean;
-  own_roles: string[];
-  /** The names of all roles; empty without `can.describe`. */
-  roles: string[];
-  can: { describe: boolean; alter: boolean };
-}
+// The names of roles, rights and kinds of resources.
 
 export const ADMINISTRATOR = 'administrator';
 

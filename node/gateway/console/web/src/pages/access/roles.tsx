@@ -7,9 +7,9 @@ import { OWNER } from '../../components/owner';
 import { type Column, List } from '../../components/table';
 import { Badges, Name } from '../../components/text';
 import { count } from '../../format';
-import type { Role } from '../../generated/responses';
+import type { Access, Role } from '../../generated/responses';
 import { href } from '../../router';
-import { type Access, MEANINGS } from './model';
+import { MEANINGS } from './model';
 import { RoleLink } from './parts';
 
 export function CreateRole({ access }: { access: Access }): VNode {

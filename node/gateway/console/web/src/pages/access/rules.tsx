@@ -7,9 +7,9 @@ import { Action, Field, type Values } from '../../components/action';
 import { OWNER } from '../../components/owner';
 import { type Column, List } from '../../components/table';
 import { Badges, Name, Prose } from '../../components/text';
-import type { Rule } from '../../generated/responses';
+import type { Access, AddedRule, Rule } from '../../generated/responses';
 import { hrefWith } from '../../router';
-import { type Access, ADMINISTRATOR, KINDS, MEANINGS, RIGHTS } from './model';
+import { ADMINISTRATOR, KINDS, MEANINGS, RIGHTS } from './model';
 import { Choices, chosen, Options, RoleLink, UserLink } from './parts';
 
 /** The user or role that a list is limited to, and that a new rule is for at first. */
@@ -17,12 +17,6 @@ interface Props {
   access: Access;
   user?: string;
   role?: string;
-}
-
-interface Added {
-  number: string;
-  existed: boolean;
-  warning?: string | null;
 }
 
 function SubjectFields({ access, user, role: initialRole }: Props): VNode {
@@ -63,7 +57,7 @@ function SubjectFields({ access, user, role: initialRole }: Props): VNode {
 export function AddRule(props: Props): VNode {
   const add = async (values: Values, form: HTMLFormElement): Promise<ComponentChildren> => {
     const { decision, subject, kind, pattern } = values;
-    const { number, existed, warning } = await post<Added>('access/rule/add', {
+    const { number, existed, warning } = await post<AddedRule>('access/rule/add', {
       allow: decision === 'allow',
       subject: subject === 'everybody' ? subject : { [subject]: values[subject] },
       rights: chosen(form, 'right'),

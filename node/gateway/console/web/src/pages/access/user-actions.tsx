@@ -3,9 +3,8 @@
 import type { VNode } from 'preact';
 import { post } from '../../api';
 import { Action, Field, type Values } from '../../components/action';
-import type { User } from '../../generated/responses';
+import type { Access, User } from '../../generated/responses';
 import { href, navigate } from '../../router';
-import type { Access } from './model';
 import { Choices, chosen } from './parts';
 
 const PASSWORD_LENGTH_MIN = 8;

@@ -3,16 +3,12 @@
 import type { VNode } from 'preact';
 import { useApi } from '../../api';
 import { Field, valuesOf } from '../../components/action';
-import { type Owned, Owner } from '../../components/owner';
+import { Owner } from '../../components/owner';
 import { Contents, Loaded, Page } from '../../components/page';
 import { Name } from '../../components/text';
+import type { Stores } from '../../generated/responses';
 import { href, navigate, useQuery } from '../../router';
 import { NewestEvents } from './newest';
-
-interface Stores {
-  stores: ({ name: string; can: { read: boolean } } & Owned)[];
-  default: string;
-}
 
 function Store({ stores, default: defaultStore }: Stores): VNode {
   const names = stores.map(({ name }) => name);

@@ -7,23 +7,8 @@ import { Loaded, Page, Section } from '../../components/page';
 import { type Column, Table } from '../../components/table';
 import { Badges, Name } from '../../components/text';
 import { bytes, count, time } from '../../format';
+import type { Peak, Peaks } from '../../generated/responses';
 import { href } from '../../router';
-
-interface Peak {
-  name: string;
-  peak: number;
-  time_ms: number;
-  latest: number | null;
-  is_deleted: boolean;
-}
-
-interface Peaks {
-  queues: Peak[];
-  groups: Peak[];
-  subscriptions: Peak[];
-  memory: [used: number, limit: number] | null;
-  dropped_ms: number | null;
-}
 
 interface PeakTableProps {
   title: string;

@@ -7,7 +7,7 @@ import { Loaded, Section } from '../../components/page';
 import { type Column, Table } from '../../components/table';
 import { Badges, Facts, Name } from '../../components/text';
 import { age, plural, time } from '../../format';
-import type { Backups, Grace } from '../../generated/responses';
+import type { Backups, Expiring, Grace } from '../../generated/responses';
 
 /** The estimates are read from the leaders of all partitions. */
 const EXPIRING_INTERVAL_MS = 30_000;
@@ -60,13 +60,6 @@ export function BackupFacts({ backups }: { backups: Backups }): VNode {
 }
 
 const NOUNS = { topic: 'record', queue: 'message', 'event store': 'event' };
-
-interface Expiring {
-  name: string;
-  kind: keyof typeof NOUNS;
-  expiring: number;
-  also: string[];
-}
 
 const COLUMNS: Column<Expiring>[] = [
   {

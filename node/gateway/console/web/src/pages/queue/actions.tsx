@@ -8,8 +8,9 @@ import { Section } from '../../components/page';
 import { SettingsFields, SettingsTable, settingChanges } from '../../components/settings';
 import { Name } from '../../components/text';
 import { plural } from '../../format';
+import type { Queue } from '../../generated/responses';
 import { navigate } from '../../router';
-import { type Queue, setting } from './model';
+import { setting } from './model';
 
 interface Props {
   queue: Queue;

@@ -4,9 +4,10 @@
 import type { ComponentChildren, VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import { Dialog } from '../../components/action';
+import type { Queue } from '../../generated/responses';
 import { useSession } from '../../session';
 import { DeleteMatching, DeleteMessages } from './delete';
-import type { Queue, Selection } from './model';
+import type { Selection } from './model';
 import { RedriveForm } from './redrive';
 
 interface BulkProps {

@@ -6,17 +6,7 @@ import { Loaded, Section } from '../../components/page';
 import { type Column, Table } from '../../components/table';
 import { Name } from '../../components/text';
 import { age, count, UNKNOWN } from '../../format';
-
-interface Consumer {
-  name: string;
-  address: string;
-  protocol: string;
-  /** Null if the leases do not name the consumer. */
-  leased: number | null;
-  held_s: number | null;
-  /** Null while the consumer is connected. */
-  seen_s: number | null;
-}
+import type { Consumer, Top } from '../../generated/responses';
 
 const COLUMNS: Column<Consumer>[] = [
   { title: 'Address', cell: (it) => it.address || UNKNOWN },
@@ -31,7 +21,7 @@ const COLUMNS: Column<Consumer>[] = [
 ];
 
 export function Consumers({ name }: { name: string }): VNode {
-  const state = useApi<{ rows: Consumer[]; total: number }>('queue/consumers', { name });
+  const state = useApi<Top<Consumer>>('queue/consumers', { name });
   return (
     <Section title="Consumers">
       <Loaded state={state}>

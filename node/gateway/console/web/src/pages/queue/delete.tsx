@@ -8,7 +8,7 @@ import { CloseButton } from '../../components/action';
 import { ScanProgress, useScan } from '../../components/scan';
 import { ErrorText } from '../../components/text';
 import { count, plural } from '../../format';
-import type { Queue } from './model';
+import type { Queue } from '../../generated/responses';
 import { withRemaining } from './summary';
 
 /** The limit of `Session::delete_messages`. */

@@ -7,14 +7,9 @@ import { ContentView, Headers, Preview } from '../../components/message';
 import { Loaded } from '../../components/page';
 import { Facts, Name } from '../../components/text';
 import { count, time } from '../../format';
-import type { Header, Message } from '../../generated/responses';
+import type { Message, MessageDetail } from '../../generated/responses';
 import { href, hrefWith, navigate } from '../../router';
 import { reasonText, stateText } from './model';
-
-interface Detail {
-  message: Message;
-  headers: Header[];
-}
 
 function MessageFacts({ message }: { message: Message }): VNode {
   const { reason, origin, error, state, until_ms, key, group, deliveries, failures } = message;
@@ -39,7 +34,7 @@ function MessageFacts({ message }: { message: Message }): VNode {
 }
 
 export function MessageDialog({ name, id }: { name: string; id: string }): VNode {
-  const state = useApi<Detail>('queue/message', { name, id }, { intervalMs: 0 });
+  const state = useApi<MessageDetail>('queue/message', { name, id }, { intervalMs: 0 });
   const close = (): void => navigate(hrefWith({ id: null }), { replace: true });
   return (
     <Dialog title={`Message ${id}`} onClose={close}>

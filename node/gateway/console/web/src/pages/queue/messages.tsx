@@ -6,13 +6,13 @@ import { Section } from '../../components/page';
 import { ScanProgress, useScan } from '../../components/scan';
 import { type Column, Table } from '../../components/table';
 import { count } from '../../format';
-import type { Message } from '../../generated/responses';
+import type { Message, Queue } from '../../generated/responses';
 import { hrefWith, navigate, useQuery } from '../../router';
 import { Bulk } from './bulk';
 import { columnsFor, ID } from './columns';
 import { CriteriaForm, useCriteria } from './criteria';
 import { MessageDialog } from './message';
-import type { Queue, Selection } from './model';
+import type { Selection } from './model';
 import { Summary, useRestart, withRemaining } from './summary';
 
 const FOLLOWED_MAX = 200;

@@ -7,28 +7,15 @@ import { Loaded, Section } from '../../components/page';
 import { type Column, Table } from '../../components/table';
 import { Facts, Name } from '../../components/text';
 import { count, time, UNKNOWN } from '../../format';
+import type { Queue, QueueBinding, QueueLinks } from '../../generated/responses';
 import { Consumers } from './consumers';
-import { type Queue, setting } from './model';
+import { setting } from './model';
 import { Redrives } from './redrives';
 
 /** The node reads the settings of all queues to find the sources. */
 const LINKS_INTERVAL_MS = 30_000;
 
-interface Binding {
-  id: string;
-  exchange: string;
-  key: string;
-  has_conditions: boolean;
-}
-
-interface Links {
-  sources: string[];
-  source_count: number;
-  bindings: Binding[];
-  has_more_bindings: boolean;
-}
-
-const BINDING_COLUMNS: Column<Binding>[] = [
+const BINDING_COLUMNS: Column<QueueBinding>[] = [
   { title: 'Exchange', cell: (it) => <Name name={it.exchange} page="/exchange" /> },
   { title: 'Key', cell: (it) => (it.key ? <Name name={it.key} /> : UNKNOWN) },
   { title: 'Conditions', cell: (it) => (it.has_conditions ? 'Headers or filter' : UNKNOWN) },
@@ -73,7 +60,7 @@ function deadLetterTarget(queue: Queue): ComponentChildren {
   );
 }
 
-function Sources({ links: { sources, source_count } }: { links: Links }): VNode {
+function Sources({ links: { sources, source_count } }: { links: QueueLinks }): VNode {
   return (
     <ul class="queue-sources">
       {sources.map((name) => (
@@ -88,7 +75,7 @@ function Sources({ links: { sources, source_count } }: { links: Links }): VNode 
 
 function Routing({ queue }: { queue: Queue }): VNode {
   const { name } = queue;
-  const state = useApi<Links>('queue/links', { name }, { intervalMs: LINKS_INTERVAL_MS });
+  const state = useApi<QueueLinks>('queue/links', { name }, { intervalMs: LINKS_INTERVAL_MS });
   const subject = setting(queue, 'schema_subject');
   return (
     <Section title="Routing">

@@ -4,11 +4,11 @@ import type { VNode } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { get, post, toApiError } from '../../api';
 import { CloseButton, Field, valuesOf } from '../../components/action';
-import { type ScanPart, ScanProgress } from '../../components/scan';
+import { ScanProgress } from '../../components/scan';
 import { type Column, Table } from '../../components/table';
 import { ErrorText, Name } from '../../components/text';
 import { count, plural } from '../../format';
-import type { Queue, Redrive } from './model';
+import type { Queue, Redrive, ScanPart } from '../../generated/responses';
 import { useSummary, withRemaining } from './summary';
 
 const DESTINATIONS_SHOWN = 20;

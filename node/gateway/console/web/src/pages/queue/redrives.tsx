@@ -7,9 +7,8 @@ import { Section } from '../../components/page';
 import { type Column, Table } from '../../components/table';
 import { Badges, ErrorText, Name } from '../../components/text';
 import { count, plural, time } from '../../format';
-import type { Note } from '../../generated/responses';
+import type { Note, Queue, Redrive } from '../../generated/responses';
 import { useSession } from '../../session';
-import type { Queue, Redrive } from './model';
 
 const LEVELS: Record<Redrive['status'], Note['level']> = {
   running: 'notice',

@@ -7,23 +7,14 @@ import { type Scan, ScanProgress, useScan } from '../../components/scan';
 import { type Column, Table } from '../../components/table';
 import { Name } from '../../components/text';
 import { count, time, UNKNOWN } from '../../format';
+import type { MessageGroup, Queue } from '../../generated/responses';
 import { href, useQuery } from '../../router';
-import { length, type Queue, reasonText } from './model';
+import { length, reasonText } from './model';
 
 const GROUPS_SHOWN = 20;
 
-export interface Group {
-  reason: string;
-  origin: string;
-  count: number;
-  oldest_ms: number;
-  newest_ms: number;
-  /** The CEL expression that selects the group. */
-  filter: string;
-}
-
 /** Adds up equal groups. The largest comes first. */
-function merge(groups: Group[], more: Group[]): Group[] {
+function merge(groups: MessageGroup[], more: MessageGroup[]): MessageGroup[] {
   const all = new Map(groups.map((group) => [group.filter, group]));
   for (const group of more) {
     const old = all.get(group.filter) ?? { ...group, count: 0 };
@@ -37,7 +28,7 @@ function merge(groups: Group[], more: Group[]): Group[] {
   return [...all.values()].sort((one, other) => other.count - one.count);
 }
 
-export const useSummary = (name: string, filter = ''): Scan<Group> =>
+export const useSummary = (name: string, filter = ''): Scan<MessageGroup> =>
   useScan('queue/summary', { name, filter }, { rowsPerStep: Infinity, merge });
 
 /** Estimates the rest of a scan that began at the start of the queue. */
@@ -54,7 +45,7 @@ export function useRestart<T>(scan: Scan<T>, revision: string): void {
   }, [revision]);
 }
 
-function GroupLink({ group: { reason, filter } }: { group: Group }): VNode {
+function GroupLink({ group: { reason, filter } }: { group: MessageGroup }): VNode {
   const query = useQuery();
   return (
     <a
@@ -66,7 +57,7 @@ function GroupLink({ group: { reason, filter } }: { group: Group }): VNode {
   );
 }
 
-const COLUMNS: Column<Group>[] = [
+const COLUMNS: Column<MessageGroup>[] = [
   { title: 'Reason', cell: (group) => <GroupLink group={group} /> },
   {
     title: 'Origin',

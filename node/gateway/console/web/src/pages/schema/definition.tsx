@@ -6,27 +6,19 @@ import { type Loading, useApi } from '../../api';
 import { indentJson, visible } from '../../components/content';
 import { Name } from '../../components/text';
 import { count } from '../../format';
+import type { SchemaDefinition } from '../../generated/responses';
 import { href } from '../../router';
 
 /** Browsers take seconds to lay out the largest schemas. */
 export const LINES_PER_STEP = 2_000;
 
-export interface Definition {
-  format: string;
-  text: string;
-  references: { name: string; subject: string; version: number }[];
-  /** Confluent's metadata and rules as JSON; empty if there are none. */
-  metadata: string;
-  rule_set: string;
-}
-
 /** Loads a version once, because it never changes. */
-export function useDefinition(name: string, version: string): Loading<Definition> {
-  return useApi<Definition>('schema/version', { name, version }, { intervalMs: 0 });
+export function useDefinition(name: string, version: string): Loading<SchemaDefinition> {
+  return useApi<SchemaDefinition>('schema/version', { name, version }, { intervalMs: 0 });
 }
 
 /** Returns the schema with its metadata and rules. Only white space differs from what is stored. */
-export function readableText({ format, text, metadata, rule_set }: Definition): string {
+export function readableText({ format, text, metadata, rule_set }: SchemaDefinition): string {
   const parts = [
     format === 'Protobuf' ? text.trimEnd() : indentJson(text),
     metadata && `Metadata: ${indentJson(metadata)}`,
@@ -43,7 +35,7 @@ export function MoreLines({ left, onClick }: { left: number; onClick: () => void
   ) : null;
 }
 
-export function DefinitionView({ definition }: { definition: Definition }): VNode {
+export function DefinitionView({ definition }: { definition: SchemaDefinition }): VNode {
   const lines = useMemo(() => readableText(definition).split('\n'), [definition]);
   const [shown, setShown] = useState(LINES_PER_STEP);
   return (

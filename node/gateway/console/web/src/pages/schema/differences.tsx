@@ -6,20 +6,15 @@ import { useMemo, useState } from 'preact/hooks';
 import { visible } from '../../components/content';
 import { Loaded } from '../../components/page';
 import { plural } from '../../format';
-import {
-  type Definition,
-  LINES_PER_STEP,
-  MoreLines,
-  readableText,
-  useDefinition,
-} from './definition';
+import type { SchemaDefinition } from '../../generated/responses';
+import { LINES_PER_STEP, MoreLines, readableText, useDefinition } from './definition';
 import './schema.css';
 
 /** The comparison blocks the page, so it gives up after this time. */
 const TIMEOUT_MS = 500;
 const CONTEXT_LINES = 3;
 
-function comparedText(definition: Definition): string {
+function comparedText(definition: SchemaDefinition): string {
   const references = definition.references.map(
     ({ name, subject, version }) => `Reference ${name}: ${subject}, version ${version}\n`,
   );
@@ -30,7 +25,7 @@ function comparedText(definition: Definition): string {
  * Returns lines that start with `+`, `-` or a space, and with `@` for a run of unchanged lines.
  * Returns undefined after the timeout.
  */
-function compare(older: Definition, newer: Definition): string[] | undefined {
+function compare(older: SchemaDefinition, newer: SchemaDefinition): string[] | undefined {
   const [from, to] = [comparedText(older), comparedText(newer)];
   const options = { context: CONTEXT_LINES, timeout: TIMEOUT_MS };
   const hunks = structuredPatch('', '', from, to, '', '', options)?.hunks;
@@ -52,7 +47,7 @@ function Line({ line }: { line: string }): VNode {
   return line[0] === '@' ? <span class="schema-gap">{line.slice(1)}</span> : <span>{line}</span>;
 }
 
-function Diff({ older, newer }: { older: Definition; newer: Definition }): VNode {
+function Diff({ older, newer }: { older: SchemaDefinition; newer: SchemaDefinition }): VNode {
   const lines = useMemo(() => compare(older, newer), [older, newer]);
   const [shown, setShown] = useState(LINES_PER_STEP);
   if (!lines) {
@@ -85,7 +80,7 @@ interface DifferencesProps {
   name: string;
   /** The number of the version to compare `newer` with. */
   from: string;
-  newer: Definition;
+  newer: SchemaDefinition;
 }
 
 export function Differences({ name, from, newer }: DifferencesProps): VNode {

@@ -4,30 +4,19 @@
 import type { VNode } from 'preact';
 import { useApi } from '../../api';
 import { ContentView } from '../../components/message';
-import { type Owned, Owner } from '../../components/owner';
+import { Owner } from '../../components/owner';
 import { Loaded, Page, Section } from '../../components/page';
 import { Facts, Name } from '../../components/text';
 import { count } from '../../format';
-import type { Content } from '../../generated/responses';
+import type { SchemaVersion, Subject } from '../../generated/responses';
 import { hrefWith, navigate, useQuery } from '../../router';
 import { DefinitionView, useDefinition } from './definition';
 import { Differences } from './differences';
-import { type Version, VersionChoice, VersionTable } from './versions';
-
-interface Subject {
-  /** The newest versions, newest first. */
-  versions: Version[];
-  total: number;
-  compatibility: string;
-  mode: string;
-  converters: ({ from: string; to: string; patch: Content } & Owned)[];
-  settings_owner: string | null;
-  can: { read: boolean };
-}
+import { VersionChoice, VersionTable } from './versions';
 
 interface TextsProps {
   name: string;
-  versions: Version[];
+  versions: SchemaVersion[];
   current: string;
 }
 

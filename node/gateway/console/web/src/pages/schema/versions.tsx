@@ -3,26 +3,17 @@
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import { Field } from '../../components/action';
-import { OWNER, type Owned } from '../../components/owner';
+import { OWNER } from '../../components/owner';
 import { type Column, Table } from '../../components/table';
 import { Badges, Name } from '../../components/text';
 import { count, time } from '../../format';
+import type { SchemaVersion } from '../../generated/responses';
 import { hrefWith } from '../../router';
 
 /** The number of rows that leaves the differences on the first screen. */
 const ROWS_AT_FIRST = 5;
 
-export interface Version extends Owned {
-  version: number;
-  id: number;
-  label: string;
-  format: string;
-  is_deleted: boolean;
-  created_ms: number;
-  references: number | null;
-}
-
-function columns(current: string): Column<Version>[] {
+function columns(current: string): Column<SchemaVersion>[] {
   return [
     {
       title: 'Version',
@@ -50,7 +41,7 @@ function columns(current: string): Column<Version>[] {
 
 interface VersionsProps {
   /** Newest first. */
-  versions: Version[];
+  versions: SchemaVersion[];
   current: string;
 }
 

@@ -5,18 +5,9 @@ import { Page } from '../../components/page';
 import { type Column, List } from '../../components/table';
 import { Badges, Name } from '../../components/text';
 import { count, time } from '../../format';
+import type { SubjectRow } from '../../generated/responses';
 
-interface Subject {
-  name: string;
-  format: string;
-  /** The number of live versions. */
-  versions: number;
-  latest: number;
-  created_ms: number;
-  compatibility: string;
-}
-
-const COLUMNS: Column<Subject>[] = [
+const COLUMNS: Column<SubjectRow>[] = [
   {
     title: 'Subject',
     sort: 'name',

@@ -8,8 +8,9 @@ import { MessageFields, newContent } from '../../components/compose';
 import { SettingsFields, settingChanges } from '../../components/settings';
 import { Name } from '../../components/text';
 import { bytes, plural } from '../../format';
+import type { Topic } from '../../generated/responses';
 import { navigate } from '../../router';
-import { offsetText, type Topic, type TopicProps } from './topic';
+import { offsetText, type TopicProps } from './topic';
 
 interface ChangeProps extends TopicProps {
   /** Called after the topic's records have changed. */

@@ -6,44 +6,20 @@ import { Loaded, Section } from '../../components/page';
 import { type Column, Table } from '../../components/table';
 import { Name } from '../../components/text';
 import { count } from '../../format';
+import type { Top, TopicConsumers, TopicGroup, TopicSubscription } from '../../generated/responses';
 import { href } from '../../router';
 
 /** Each request matches the topic against the patterns of all subscriptions. */
 const INTERVAL_MS = 5_000;
 
-interface Group {
-  name: string;
-  state: string;
-  members: number;
-  lag: number | null;
-}
-
-interface Subscription {
-  name: string;
-  pattern: string;
-  lag: number | null;
-}
-
-/** The rows with the largest lag. */
-interface Top<T> {
-  rows: T[];
-  total: number;
-}
-
-interface Readers {
-  groups: Top<Group>;
-  subscriptions: Top<Subscription>;
-  has_all_groups: boolean;
-}
-
-const GROUPS: Column<Group>[] = [
+const GROUPS: Column<TopicGroup>[] = [
   { title: 'Group', cell: (group) => <Name name={group.name} page="/group" /> },
   { title: 'Lag in this topic', isNumber: true, cell: (group) => count(group.lag) },
   { title: 'Members', isNumber: true, cell: (group) => count(group.members) },
   { title: 'State', cell: (group) => group.state },
 ];
 
-const SUBSCRIPTIONS: Column<Subscription>[] = [
+const SUBSCRIPTIONS: Column<TopicSubscription>[] = [
   {
     title: 'Subscription',
     cell: ({ name }) => (
@@ -65,7 +41,7 @@ function Omitted<T>({ top: { rows, total } }: { top: Top<T> }): VNode | null {
 }
 
 export function Consumers({ name }: { name: string }): VNode {
-  const state = useApi<Readers>('topic/consumers', { name }, { intervalMs: INTERVAL_MS });
+  const state = useApi<TopicConsumers>('topic/consumers', { name }, { intervalMs: INTERVAL_MS });
   return (
     <Loaded state={state}>
       {({ groups, subscriptions, has_all_groups }) => (

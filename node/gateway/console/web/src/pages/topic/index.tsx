@@ -10,13 +10,13 @@ import { Contents, Loaded, Page, Section, Tabs } from '../../components/page';
 import { SettingsTable } from '../../components/settings';
 import { Figures, Unresponsive } from '../../components/text';
 import { bytes, count, plural, rate } from '../../format';
-import type { Note } from '../../generated/responses';
+import type { Note, Topic } from '../../generated/responses';
 import { href, useQuery } from '../../router';
 import { DeleteTopic, EditSettings, Purge, SendRecord } from './actions';
 import { Consumers } from './consumers';
 import { Partitions } from './partitions';
 import { Records } from './records';
-import { SIZES_INTERVAL_MS, type Topic, type TopicProps } from './topic';
+import { SIZES_INTERVAL_MS, type TopicProps } from './topic';
 import './topic.css';
 
 const setting = (topic: Topic, name: string): string =>

@@ -5,10 +5,10 @@ import { useEffect, useRef, useState } from 'preact/hooks';
 import { get, toApiError } from '../../api';
 import { ErrorText } from '../../components/text';
 import { plural } from '../../format';
-import type { TopicRecord } from '../../generated/responses';
+import type { RecordsPart, TopicRecord } from '../../generated/responses';
 import type { Params } from '../../router';
 import { RecordTable } from './table';
-import type { Omitted, RecordsPart } from './topic';
+import type { Omitted } from './topic';
 
 const INTERVAL_MS = 1_000;
 /** Without a limit, the page would claim to follow while a request hangs. */

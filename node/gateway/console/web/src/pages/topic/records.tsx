@@ -3,13 +3,13 @@
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import { type Scan, ScanProgress, useScan } from '../../components/scan';
-import type { TopicRecord } from '../../generated/responses';
+import type { RecordsPart, TopicRecord } from '../../generated/responses';
 import { href, useQuery } from '../../router';
 import { Live } from './live';
 import { RecordDialog } from './record';
 import { SearchForm, type Selection, useSelection } from './search';
 import { RecordTable } from './table';
-import type { RecordsPart, TopicProps } from './topic';
+import type { TopicProps } from './topic';
 
 const ROWS_MAX = 500;
 /** The number of partitions that the node reads together: `browse::PARTITIONS_MAX`. */

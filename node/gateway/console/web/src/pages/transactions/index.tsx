@@ -6,17 +6,10 @@ import { Loaded, Page } from '../../components/page';
 import { type Column, Search, Table } from '../../components/table';
 import { Badges, Name } from '../../components/text';
 import { age, count } from '../../format';
-import type { ListPage, Transaction } from '../../generated/responses';
+import type { Transaction, Unfinished } from '../../generated/responses';
 import { href, useQuery } from '../../router';
 import { Details } from './details';
 import { HoldingList, kindOf, stateNote } from './transaction';
-
-interface Unfinished {
-  list: ListPage<Transaction>;
-  is_truncated: boolean;
-  /** The shards that did not respond. */
-  unavailable: number[];
-}
 
 // The frame moves the focus to the new page when `name` changes.
 const detailsOf = ({ id, name }: Transaction): string =>
