@@ -25,9 +25,8 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::Groups;
-use crate::coordinator::{Coordinator, GroupKind, Limits};
 use crate::offsets::{Lag, Position};
-use crate::recent::used_ms;
+use crate::stored::StoredPositions;
 
 /// A group with members lengthens the interval as much as this many partitions.
 const GROUP_WEIGHT: usize = 6;
@@ -169,12 +168,13 @@ async fn collect_shard<'a>(
         if number.is_multiple_of(GROUPS_PER_YIELD) {
             tokio::task::yield_now().await;
         }
-        let (head, members, committed) = {
+        let (head, StoredPositions { mut positions, used_ms, .. }) = {
             let (view, space) = shard.view();
-            let Some((head, members)) = read::group(view.as_ref(), space, name)? else { continue };
-            (head, members, read::all_committed(view.as_ref(), space, name)?)
+            let Some((head, _)) = read::group(view.as_ref(), space, name)? else { continue };
+            let stored = groups.read_positions(view.as_ref(), space, name.clone(), &head)?;
+            (head, stored)
         };
-        let (has_members, used_ms) = (head.members > 0, used_ms(&head, &committed));
+        let has_members = head.members > 0;
         let (had_members, measured_at) = (head.epoch > 0, Some(Instant::now()));
         let idle_ms = groups.node.time_ms().saturating_sub(used_ms);
         let is_abandoned = !has_members && idle_ms >= groups.node.options.groups.retention_ms;
@@ -186,22 +186,17 @@ async fn collect_shard<'a>(
             is_abandoned,
             ..GroupLag::default()
         };
-        let mut named = groups.with_topic_names(committed);
-        // Normally, lag covers only partitions with a committed offset: in the others, the group
-        // may have skipped old records on purpose. If it has no commits at all or no members, count
-        // the uncommitted partitions too. A share group never commits, and its queues have its lag.
-        if head.kind != GroupKind::Share && (named.is_empty() || !has_members) {
-            match Coordinator::load(Limits::default(), head.epoch, &members, 0) {
-                Ok(stored) => groups.add_uncommitted(&stored.describe(), &mut named),
-                Err(error) => tracing::debug!(group = name, %error, "failed to decode members"),
-            }
+        // A running group may have skipped the old records of a partition on purpose. Once it has
+        // commits, the partitions without one therefore do not raise the alert.
+        if has_members && positions.iter().any(|it| it.committed.is_some()) {
+            positions.retain(|it| it.committed.is_some());
         }
         // If the group has no known partitions, export no lag for it instead of a lag of zero.
-        if named.is_empty() {
+        if positions.is_empty() {
             continue;
         }
         round.found.insert(key.clone(), lag);
-        for position in named {
+        for position in positions {
             round.pending.push((key, position));
             if round.pending.len() == bounds::PARTITIONS_MAX {
                 add_partition_lags(groups, round).await;

@@ -13,7 +13,7 @@
 //! * `topics`: topic metadata for coordinators
 //! * `error`: client-facing errors; `group_type`: keeps share groups and others apart
 //! * `lags`: lag metrics; `recent`: the groups without members that those metrics cover
-//! * [`stored`]: reads all groups of a shard for the console's statistics
+//! * [`stored`]: reads the positions of groups, for the lag metrics and the statistics
 //! * `maintenance`: expires unused groups; `metrics`: counters
 
 // The compiler needs a higher limit for the deeply nested futures of this crate.

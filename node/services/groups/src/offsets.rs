@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use kontiki_base::options::bounds;
 use kontiki_base::{Code, Error, Kind, NameFilter};
-use kontiki_log::offsets::{Backlog, FoundOffset, OffsetSpec, Query, Unread};
+use kontiki_log::offsets::{Backlog, FoundOffset, OffsetSpec, Query, Unread, unread_offsets};
 use kontiki_shards::{Routing, boxed};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::group::{CommittedOffset, OFFSETS_MAX, PartitionCommit};
@@ -94,7 +94,8 @@ impl Lag {
     fn unread(&self) -> Unread {
         let Position { topic, partition, committed } = &self.position;
         let next = committed.as_ref().map_or(0, |committed| committed.offset);
-        let offsets = self.range.as_ref().map_or(0..0, |(start, end)| next.max(*start)..*end);
+        let offsets =
+            self.range.as_ref().map_or(0..0, |(start, end)| unread_offsets(next, *start..*end));
         Unread { topic: topic.clone(), partition: *partition, offsets }
     }
 }

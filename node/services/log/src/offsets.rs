@@ -66,6 +66,12 @@ pub struct Unread {
     pub offsets: Range<u64>,
 }
 
+/// Returns those of a partition's `readable` offsets that a consumer at `position` has yet to read.
+/// The position may lie outside them: retention can pass it, and a client can commit any offset.
+pub fn unread_offsets(position: u64, readable: Range<u64>) -> Range<u64> {
+    position.max(readable.start).min(readable.end)..readable.end
+}
+
 /// An offset lookup in one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Query {

@@ -1,6 +1,8 @@
-//! The lag of consumer groups, computed from the committed offsets and the high watermarks in a
-//! sample. Unlike the lag metrics, it covers every group, and needs requests only for partitions
-//! with transactions or compaction.
+//! The lag of consumer groups in a sample.
+//!
+//! The lag metrics use the same stored positions, [`unread_offsets`] and counts of records, but ask
+//! the leaders for the ends of the partitions. A sample has those already, so it can cover every
+//! group, and needs requests only for partitions with transactions or compaction.
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
@@ -8,7 +10,7 @@ use std::time::Duration;
 
 use kontiki_base::NameFilter;
 use kontiki_base::discards::Reason;
-use kontiki_log::offsets::Unread;
+use kontiki_log::offsets::{Unread, unread_offsets};
 use kontiki_proto::node::activity_part::{Group, GroupTopic};
 use kontiki_shards::{Node, is_ready_leader};
 use kontiki_state::catalog::{Catalog, Topic};
@@ -84,7 +86,7 @@ pub(super) fn total(topics: &[TopicLag]) -> Option<u64> {
 }
 
 /// Returns a partition's id, and its offsets from the position `next` on.
-fn unread_offsets(
+fn sampled_unread(
     sample: &Sample,
     topic: &Topic,
     partition: u32,
@@ -94,7 +96,7 @@ fn unread_offsets(
     let (records, end) = sample.size(id)?;
     // An event store's log start never moves, and its jumps take offsets beyond its records.
     let start = if topic.settings().event_store { 0 } else { end.saturating_sub(records) };
-    Some((id, start.max(next).min(end)..end))
+    Some((id, unread_offsets(next, start..end)))
 }
 
 /// Asks the leaders of sparse partitions how many records the groups have not read.
@@ -120,7 +122,7 @@ fn sparse_ranges(node: &Node, sample: &Sample) -> BTreeMap<(u64, u64), Unread> {
         node.catalog.read(|catalog| {
             let Some(topic) = catalog.topic_named(&report.topic) else { return };
             for (&partition, &next) in report.partitions.iter().zip(&report.offsets) {
-                if let Some((id, offsets)) = unread_offsets(sample, topic, partition, next)
+                if let Some((id, offsets)) = sampled_unread(sample, topic, partition, next)
                     && sparse.contains(&id)
                     && !offsets.is_empty()
                 {
@@ -254,7 +256,7 @@ fn topic_lag(
     let topic = catalog.topic_named(&report.topic)?;
     let (has_members, mut unread) = (group.members > 0, Vec::new());
     let count = |(&partition, &offset): (&u32, &u64)| {
-        let (id, Range { start, end }) = unread_offsets(sample, topic, partition, offset)?;
+        let (id, Range { start, end }) = sampled_unread(sample, topic, partition, offset)?;
         let may_jump = topic.settings().event_store && sample.is_sparse(id);
         let counted = sample.backlogs.get(&(id, start)).copied();
         let records = counted.or(estimate(start..end, sample.size(id)?.0, may_jump))?;

@@ -138,7 +138,7 @@ async fn send_groups(
 }
 
 fn group_report(stored: StoredPositions) -> Group {
-    let StoredPositions { group, members, is_rebalancing, positions, subscribed } = stored;
+    let StoredPositions { group, members, is_rebalancing, positions, subscribed, .. } = stored;
     let topics = positions.chunk_by(|one, next| one.topic == next.topic).map(|same| GroupTopic {
         topic: same[0].topic.clone(),
         is_former: !subscribed.is_empty() && !subscribed.contains(&same[0].topic),
