@@ -1,6 +1,5 @@
 """The schema registry: versions of schemas under subjects, and converters between versions."""
 
-import codecs
 import json
 import os
 from collections.abc import Mapping, Sequence
@@ -12,6 +11,7 @@ from google.protobuf.message import Message as Request
 
 from kontiki._blocking import blocking
 from kontiki._connection import BaseConnection, R
+from kontiki._text import decode
 from kontiki.errors import InvalidError, NotFoundError
 from kontiki.v1 import schemas_pb2 as pb
 
@@ -69,9 +69,8 @@ class Schema:
             raise InvalidError(f"failed to read {name!r}: {error.strerror}") from None
         if len(data) > _FILE_BYTES_MAX:
             raise InvalidError(f"{name!r} exceeds the limit of 1 MiB for a schema")
-        is_utf16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
         try:
-            text = data.decode("utf-16" if is_utf16 else "utf-8-sig")
+            text = decode(data)
         except UnicodeDecodeError as error:
             raise InvalidError(f"{name!r} is not UTF-8 text: {error}") from None
         return cls(format, text.replace("\r\n", "\n"), references)

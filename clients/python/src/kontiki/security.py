@@ -1,7 +1,6 @@
 """TLS settings and credentials."""
 
 import base64
-import codecs
 import ipaddress
 import os
 import re
@@ -11,6 +10,7 @@ from pathlib import Path
 
 import grpc
 
+from kontiki._text import decode
 from kontiki.errors import InvalidError
 
 _TOKEN_CACHE_SECONDS = 10.0
@@ -153,10 +153,8 @@ def _read(path: str | Path, errors: str = "strict") -> str:
         data = Path(path).read_bytes()
     except OSError as error:
         raise InvalidError(f"failed to read {str(path)!r}: {error.strerror}") from None
-    # Windows tools write a byte-order mark.
-    is_utf16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
     try:
-        return data.decode("utf-16" if is_utf16 else "utf-8-sig", errors)
+        return decode(data, errors)
     except UnicodeDecodeError:
         # The original error contains the secret.
         raise InvalidError(f"{str(path)!r} is not UTF-8 text: save it as UTF-8") from None

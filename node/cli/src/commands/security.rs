@@ -215,7 +215,7 @@ pub(super) fn read_password(path: &Path) -> Result<String, CommandError> {
     };
     let bytes = bytes.map_err(|error| read_error(&error))?;
     let text = kontiki_text::decode(&bytes).map_err(|error| read_error(&error))?;
-    let line = text.trim_start_matches('\u{feff}').lines().next().unwrap_or_default();
+    let line = text.lines().next().unwrap_or_default();
     if line.is_empty() { Err(read_error(&"the first line is empty")) } else { Ok(line.to_owned()) }
 }
 

@@ -109,7 +109,7 @@ impl Options {
 /// The error names the first invalid line, and does not quote it, because it contains a secret.
 fn read_lines(file: &[u8], form: &str, mut add: impl FnMut(&str) -> bool) -> Result<(), String> {
     let text = std::str::from_utf8(file).map_err(|_| "the file is not valid UTF-8".to_owned())?;
-    let lines = text.trim_start_matches('\u{feff}').lines().map(|line| line.trim_end_matches('\r'));
+    let lines = text.lines().map(|line| line.trim_end_matches('\r'));
     let mut result = Ok(());
     for (number, line) in (1..).zip(lines) {
         if !line.trim().is_empty() && !line.trim_start().starts_with('#') && !add(line) {
