@@ -89,7 +89,10 @@ fn headers(input: &IncomingMessage, response: &HeaderMap) -> Result<Vec<Header>,
     let mut own = Vec::new();
     for (name, value) in response {
         if let Some(name) = name.as_str().strip_prefix(HEADER_PREFIX) {
-            let name = percent_decode_str(name).decode_utf8_lossy().into_owned();
+            let Ok(decoded) = percent_decode_str(name).decode_utf8() else {
+                return Err(format!("{HEADER_PREFIX}{name} must have a name in UTF-8"));
+            };
+            let name = decoded.into_owned();
             own.push(Header { name, value: Some(percent_decode(value.as_bytes()).collect()) });
         } else if name == CONTENT_TYPE {
             let value = Some(Bytes::copy_from_slice(value.as_bytes()));
@@ -150,6 +153,12 @@ mod tests {
         for invalid in [(TOMBSTONE, "true"), (TOMBSTONE, "yes"), (TIMESTAMP, "-1")] {
             assert!(parse(&[], &[invalid], b"x", true).is_err(), "{invalid:?}");
         }
+    }
+
+    #[test]
+    fn a_header_name_must_be_utf8() {
+        let error = parse(&[], &[("kontiki-output-header-%ff", "1")], b"x", false).unwrap_err();
+        assert_eq!(error, "kontiki-output-header-%ff must have a name in UTF-8");
     }
 
     #[test]

@@ -89,7 +89,7 @@ pub struct Delivery {
 /// Converts an AMQP message to a native publication.
 ///
 /// # Errors
-/// The expiration is invalid, a header name is refused, or tables are nested too deeply.
+/// The expiration is invalid, a reserved header is refused, or tables are nested too deeply.
 pub fn publication(
     routing_key: &str,
     properties: &BasicProperties,

@@ -130,15 +130,21 @@ fn add_reserved(
     properties: &Properties<'_>,
     message: &mut NewMessage,
 ) -> Result<(), AmqpError> {
-    let text = || String::from_utf8_lossy(header.value.as_deref().unwrap_or_default()).into_owned();
+    // Replacing invalid bytes could make different ids equal, and drop a message as a duplicate.
+    let text = || {
+        let text = str::from_utf8(header.value.as_deref().unwrap_or_default());
+        text.map(str::to_owned).map_err(|_| {
+            precondition_failed(format_args!("header '{name}' is not UTF-8: send it as text"))
+        })
+    };
     // The publisher's own properties, and the types in its own table, take precedence.
     let is_set = || {
         PROPERTY_HEADERS.iter().zip(properties).any(|(it, value)| *it == name && value.is_some())
     };
     match (name, treatment(&header.name, header.value.as_deref())) {
         (KEY, _) => message.key = header.value,
-        (GROUP, _) => message.group = text(),
-        (DEDUPLICATION_ID, _) => message.deduplication_id = text(),
+        (GROUP, _) => message.group = text()?,
+        (DEDUPLICATION_ID, _) => message.deduplication_id = text()?,
         (_, Treatment::Refuse) => {
             let advice = format!("use a name that does not start with {RESERVED_PREFIX}");
             return Err(precondition_failed(format_args!("header '{name}' is reserved: {advice}")));

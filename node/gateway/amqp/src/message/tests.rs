@@ -134,6 +134,21 @@ fn reserved_table_entries_set_no_user_and_replace_no_property() {
 }
 
 #[test]
+fn a_group_or_deduplication_id_must_be_utf8() {
+    for name in ["kontiki.group", "kontiki.dedup-id"] {
+        for (byte, is_valid) in [(b'a', true), (0xff, false)] {
+            let mut table = Vec::new();
+            put_short(&mut table, name.as_bytes());
+            table.extend([b'x', 0, 0, 0, 1, byte]);
+            let size = u32::try_from(table.len()).unwrap().to_be_bytes();
+            let encoded = Bytes::from([&b"\x20\0"[..], &size[..], &table[..]].concat());
+            let converted = convert("", &encoded, Bytes::new(), &PublisherInfo::default());
+            assert_eq!(converted.is_ok(), is_valid, "{name}");
+        }
+    }
+}
+
+#[test]
 fn a_request_has_its_own_address_and_correlation_id() {
     let stored = [
         ("kontiki.amqp.reply-to", "earlier"),
