@@ -79,9 +79,6 @@ impl ReadModel {
 
     /// Creates the topic, unless it exists. A projector does this itself; call it if readers may
     /// start first.
-    ///
-    /// # Errors
-    /// Returns the client's error.
     pub async fn create(&self) -> Result<(), Error> {
         if self.exists().await? {
             return Ok(());
@@ -95,9 +92,6 @@ impl ReadModel {
     }
 
     /// Deletes the topic and the checkpoint, if they exist. Stop the projector first.
-    ///
-    /// # Errors
-    /// Returns the client's error.
     pub async fn delete(&self) -> Result<(), Error> {
         let admin = self.store.client().admin();
         let topic = admin.delete_topic(v1::DeleteTopicRequest { topic: self.name.clone() }).await;
@@ -108,9 +102,6 @@ impl ReadModel {
 
     /// Returns the position up to which events are projected, or `None` before the first commit.
     /// It waits for a commit that is in progress.
-    ///
-    /// # Errors
-    /// Returns the client's error.
     pub async fn checkpoint(&self) -> Result<Option<u64>, Error> {
         Ok(self.stable_offset().await?.0)
     }
@@ -127,9 +118,6 @@ impl ReadModel {
     }
 
     /// Waits, without a time limit, until all events stored before the call are projected.
-    ///
-    /// # Errors
-    /// Returns the client's error.
     pub async fn wait_until_current(&self) -> Result<(), Error> {
         let head = self.head().await?;
         // A busy projector nearly always has a commit in progress, so do not wait for those.

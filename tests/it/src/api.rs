@@ -151,9 +151,6 @@ impl Api {
     }
 
     /// Produces to one partition with quorum acknowledgement.
-    ///
-    /// # Errors
-    /// Returns the error of the call or of the partition.
     pub async fn produce(
         &self,
         records: v1::PartitionRecords,
@@ -174,9 +171,6 @@ impl Api {
     }
 
     /// Fetches from one partition, waiting at most `max_wait_ms` for records.
-    ///
-    /// # Errors
-    /// Returns the error of the call or of the partition.
     pub async fn fetch(
         &self,
         topic: &str,
@@ -200,9 +194,6 @@ impl Api {
     }
 
     /// Returns the earliest and the latest offset of a partition.
-    ///
-    /// # Errors
-    /// Returns the error of the call or of the partition.
     pub async fn offsets(&self, topic: &str, partition: u32) -> Result<(u64, u64), CallError> {
         use v1::list_offsets_request::{Query, query::At};
         let query =
