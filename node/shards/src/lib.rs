@@ -13,9 +13,11 @@
 //! * [`standing`]: receives that keep their credit, and have many responses
 //! * [`outbox`]: the window and the turns of the reads that another node has forwarded
 //! * `route`: ordered delivery to a shard's leader, across leader changes
+//! * [`moves`]: requests that follow a moved partition
 //! * `serve`: handlers for the proposals and reads of other nodes
 //! * `machine`, `catalog`, `hub`: the replicas' state machines, and change notifications
 //! * `catalog_sync`, `catalog_lease`: keeping the catalog current on all nodes; `retry`: retries
+//! * `gaps`: the rows that a salvage has lost; `wall_time`: the time that clients see
 //! * `declarations`: the limit on clients' concurrent catalog changes
 //! * `leadership`: background work on led shards; `erasure`: deleted records in live batches
 //! * `read_limits`: memory limits for reads; `batch_cache`: partly read record batches
