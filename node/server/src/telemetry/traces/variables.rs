@@ -70,7 +70,8 @@ impl<'a> Variables<'a> {
         let (text, mut pairs) = (self.text(name).unwrap_or_default(), Vec::new());
         for (number, entry) in (1_u32..).zip(text.split_terminator(',')) {
             let pair = entry.split_once('=').and_then(|(key, value)| {
-                let value = percent_encoding::percent_decode_str(value.trim()).decode_utf8().ok()?;
+                let value =
+                    percent_encoding::percent_decode_str(value.trim()).decode_utf8().ok()?;
                 Some((key.trim().to_owned(), value.into_owned()))
             });
             match pair.filter(|(key, value)| !key.is_empty() && is_valid(key, value)) {
