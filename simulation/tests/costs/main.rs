@@ -8,8 +8,8 @@
 mod amqp;
 mod kafka;
 mod setup;
+mod units;
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
@@ -293,36 +293,6 @@ fn a_kafka_transaction_with_offsets_takes_five_commits() {
     measure(Delay::RoundTrip, 1, async {
         let took = Producer::connect().await.transactions(5).await;
         expect("commits of a transaction", percentile(&took, 50, ROUND_TRIP), 2.0..=5.5);
-    });
-}
-
-#[test]
-fn a_unit_of_work_takes_one_commit_on_one_shard_and_four_on_two() {
-    measure(Delay::RoundTrip, 2, async {
-        let (client, mut queues) = (setup::client(), BTreeMap::new());
-        for number in 0..4 {
-            let queue = format!("unit-{number}");
-            let request = v1::CreateQueueRequest { queue: queue.clone(), ..Default::default() };
-            client.admin().create_queue(request).await.unwrap();
-            let metadata = client.metadata(&[&queue]).await.unwrap();
-            queues.insert(metadata.topics[0].partitions[0].shard, queue);
-        }
-        for (shards, commits) in [(1, 1.0), (2, 4.0)] {
-            let mut took = Vec::new();
-            for _ in 0..5 {
-                // The previous unit completes after its response.
-                sleep(ROUND_TRIP * 3).await;
-                let (mut unit, start) = (client.unit(), Instant::now());
-                for queue in queues.values().take(shards) {
-                    let body = setup::body(100).into();
-                    unit.send(queue, v1::OutgoingMessage { body, ..Default::default() });
-                }
-                Box::pin(unit.commit()).await.unwrap();
-                took.push(start.elapsed());
-            }
-            let name = format!("commits of a unit of work on {shards} shards");
-            expect(&name, percentile(&took, 50, ROUND_TRIP), commits..=commits + 0.5);
-        }
     });
 }
 

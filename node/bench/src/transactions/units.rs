@@ -159,7 +159,7 @@ impl Workload {
         let (admin, mut round) = (self.client.admin(), Round::default());
         for _ in 0..calls {
             // A unit's last step continues after its response. So every measured call follows an
-            // unmeasured send, which queues behind that step on the coordinator's shard.
+            // unmeasured send, which shares that step's entry on the coordinator's shard.
             send(&admin, &self.output, 1, &self.body).await?;
             let started = Instant::now();
             send(&admin, &self.output, 1, &self.body).await?;

@@ -10,7 +10,7 @@ use kontiki_state::group::TopicPartition;
 use kontiki_state::rejection::TransactionRejection;
 use kontiki_state::transaction::{Decider, KeyState, Origin, Transaction};
 
-use crate::finish::Finish;
+use crate::finish::{Completion, Finish};
 use crate::metrics::Form;
 use crate::propose::{may_be_applied, outcome_unknown, rejection_error, with_grace};
 use crate::query::{GetProducer, ListProducers, ListUnfinished, PAGE_ROWS, ProducerEntry};
@@ -117,7 +117,7 @@ impl Transactions {
         };
         if let Some(mut finish) = Finish::of(&row) {
             self.metrics.count(Form::of(&row), finish.decision.into());
-            finish.awaits_completion = true;
+            finish.completion = Completion::Awaited;
             let finished = self.finish(&finish, with_grace(deadline)).await;
             finished.map_err(|unfinished| finish.error(&unfinished))?;
             row.state = State::Complete(finish.decision);

@@ -2,18 +2,37 @@
 //! so at any time, also concurrently with another, because all these steps are idempotent.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use kontiki_base::{Code, Error, Kind};
+use kontiki_shards::{ProposeOptions, Retries};
 use kontiki_state::queue::ConsumerWakeup;
 use kontiki_state::transaction::{
-    Origin, Participant, Phase, Step, StepReply, Transaction, UnitRef, WriteResult,
+    Command, Origin, Participant, Phase, Step, StepReply, Transaction, UnitRef, WriteResult,
 };
 use kontiki_storage::id::ShardId;
 use tokio::time::Instant;
 
 use crate::propose::{first_step, unexpected_reply};
 use crate::{Decision, State, TransactionId, Transactions};
+
+/// The longest time for which a deferred completion waits for another command of its shard. It
+/// must be far below the time after which recovery takes over.
+const COMPLETION_DELAY: Duration = Duration::from_millis(20);
+
+/// The handling of a [`Step::Complete`] that needs its own command. The transaction's writes are
+/// visible before that step, and recovery repeats it if it is lost.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Completion {
+    /// The caller waits until it is applied.
+    Awaited,
+    /// The caller does not wait.
+    Detached,
+    /// The caller does not wait, and the step may share the shard's next log entry. An entry of its
+    /// own would be in progress when the client's next request arrives, and delay that.
+    Deferred,
+}
 
 /// The remaining work of a decided transaction.
 #[derive(Debug)]
@@ -25,6 +44,9 @@ pub(crate) struct Finish {
     pub(crate) participants: Vec<Participant>,
     /// The phase that the coordinator's shard finished together with the decision.
     pub(crate) coordinator_phase: Option<Phase>,
+    /// Whether the coordinator's part is known to have no writes. Finishing it then makes nothing
+    /// visible, and is left to the completion.
+    pub(crate) is_coordinator_empty: bool,
     /// The coordinator's committed units for each of the [other output
     /// shards](Self::other_output_shards), as of the decision or later; `None` if not read yet.
     pub(crate) committed: Option<Vec<Vec<UnitRef>>>,
@@ -32,8 +54,7 @@ pub(crate) struct Finish {
     pub(crate) brings: BTreeMap<ShardId, ConsumerWakeup>,
     /// Shards that count as failed without an attempt, because one has just failed.
     pub(crate) unavailable: BTreeSet<ShardId>,
-    /// Whether to wait until the row is complete. The writes are visible before that.
-    pub(crate) awaits_completion: bool,
+    pub(crate) completion: Completion,
 }
 
 /// The results of the outputs, by shard.
@@ -88,10 +109,11 @@ impl Finish {
             decision,
             participants,
             coordinator_phase: None,
+            is_coordinator_empty: false,
             committed: None,
             brings: BTreeMap::new(),
             unavailable: BTreeSet::new(),
-            awaits_completion: false,
+            completion: Completion::Detached,
         }
     }
 
@@ -136,7 +158,11 @@ impl Finish {
     fn rounds(&self) -> Vec<(Phase, Vec<ShardId>)> {
         let (mut outputs, mut inputs) = (Vec::new(), Vec::new());
         for part in &self.participants {
-            let done = self.coordinator_phase.filter(|_| part.shard == self.id.coordinator());
+            let is_coordinator = part.shard == self.id.coordinator();
+            if is_coordinator && self.is_coordinator_empty {
+                continue;
+            }
+            let done = self.coordinator_phase.filter(|_| is_coordinator);
             let is_abort = self.decision == Decision::Abort;
             if !is_abort && part.has_outputs && done.is_none() {
                 outputs.push(part.shard);
@@ -181,16 +207,31 @@ impl Transactions {
             collect_round(shards.iter().copied().zip(replies), &mut results)?;
         }
         if !is_complete {
-            let steps = vec![Step::Complete(finish.id)];
-            let completion = self.propose(coordinator, steps, Vec::new(), None, deadline);
-            if finish.awaits_completion {
-                completion.await.map_err(|error| Unfinished::new(coordinator, error))?;
-            } else {
-                // The router retries a proposal only while its future exists.
-                self.tasks.spawn_optional(completion);
-            }
+            let completed = self.complete(finish, deadline).await;
+            completed.map_err(|error| Unfinished::new(coordinator, error))?;
         }
         Ok(results)
+    }
+
+    /// Proposes the completion of a transaction whose rounds have all succeeded.
+    async fn complete(&self, finish: &Finish, deadline: Instant) -> Result<(), Error> {
+        let mut steps = Vec::new();
+        if finish.is_coordinator_empty {
+            steps.push(finish.step(Phase::All));
+        }
+        steps.push(Step::Complete(finish.id));
+        let is_deferred = finish.completion == Completion::Deferred;
+        let deferred_until = is_deferred.then(|| Instant::now() + COMPLETION_DELAY);
+        let options = ProposeOptions::applied_by(deadline).fail_fast().with_retries(Retries::Safe);
+        let options = ProposeOptions { deferred_until, ..options };
+        let (shard, command) = (finish.id.coordinator(), Command { steps });
+        let proposal = self.node.call_transaction_with(shard, command, Vec::new(), options);
+        if finish.completion == Completion::Awaited {
+            return proposal.await.map(drop);
+        }
+        // The router retries a proposal only while its future exists.
+        self.tasks.spawn_optional(proposal);
+        Ok(())
     }
 
     /// Proposes `steps`, after finishing the outputs of the `earlier` units in the same command.

@@ -21,7 +21,7 @@ use kontiki_state::transaction::{
 use kontiki_storage::id::{NodeId, PartitionId, ProducerId, ShardId};
 use tokio::time::Instant;
 
-use crate::finish::Finish;
+use crate::finish::{Completion, Finish};
 use crate::metrics::{Form, Outcome};
 use crate::propose::{
     definite, first_step, outcome_unknown, rejection_error, transaction_of, unexpected_reply,
@@ -440,7 +440,7 @@ impl Transactions {
         if let Some(previous) = unfinished_previous(reply.refusal.as_ref()) {
             let row = Box::pin(self.read_transaction(previous)).await?;
             if let Some(mut finish) = row.as_ref().and_then(Finish::of) {
-                finish.awaits_completion = true;
+                finish.completion = Completion::Awaited;
                 self.finish_previous(&finish, deadline).await?;
             }
             reply = self.propose_with_retries(shard, steps, None, with_grace(deadline)).await?;

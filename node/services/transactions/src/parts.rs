@@ -85,6 +85,8 @@ fn number_payloads(encoded: Vec<(Write, Option<Bytes>)>) -> (Vec<Write>, Vec<Byt
 pub(crate) struct Part {
     pub(crate) participant: Participant,
     pub(crate) pieces: Vec<Piece>,
+    /// False only for an event store's shard that coordinates without a staged write.
+    pub(crate) has_writes: bool,
     /// For each output, in staging order, its index in the plan.
     pub(crate) outputs: Vec<usize>,
     /// The partitions and queues of the outputs.
@@ -95,9 +97,14 @@ pub(crate) struct Part {
 
 impl Part {
     fn new(shard: ShardId) -> Self {
-        let participant = Participant { shard, has_outputs: false, has_inputs: false };
-        let targets = BTreeSet::new();
-        Self { participant, pieces: Vec::new(), outputs: Vec::new(), targets, brings: None }
+        Self {
+            participant: Participant { shard, has_outputs: false, has_inputs: false },
+            pieces: Vec::new(),
+            has_writes: false,
+            outputs: Vec::new(),
+            targets: BTreeSet::new(),
+            brings: None,
+        }
     }
 
     /// Returns the partitions and queues of the outputs.
@@ -111,6 +118,7 @@ impl Part {
     }
 
     fn push(&mut self, planned: Option<usize>, content: Content) {
+        self.has_writes = true;
         if let Some(target) = content.target() {
             self.participant.has_outputs = true;
             self.outputs.extend(planned);
@@ -163,11 +171,11 @@ fn inputs_and_wakeup(write: &Write) -> (usize, Option<ConsumerWakeup>) {
 }
 
 /// Moves the part of `shard` to the front, so that the shard coordinates. A shard without writes
-/// gets an empty part, which is finished last.
+/// gets an empty part. It counts as having inputs, so that recovery finishes it too.
 pub(crate) fn set_coordinator(parts: &mut Vec<Part>, shard: ShardId) {
     let found = parts.iter().position(|part| part.participant.shard == shard);
     let mut own = found.map_or_else(|| Part::new(shard), |index| parts.remove(index));
-    if own.pieces.is_empty() {
+    if !own.has_writes {
         own.pieces.push(Piece::default());
         own.participant.has_inputs = true;
     }

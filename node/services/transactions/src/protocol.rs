@@ -17,7 +17,7 @@ use kontiki_storage::id::ShardId;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-use crate::finish::{Finish, Results};
+use crate::finish::{Completion, Finish, Results};
 use crate::metrics::{Form, Outcome};
 use crate::order::{Targets, committed_of};
 use crate::parts::{Part, Piece};
@@ -185,6 +185,8 @@ impl Attempt {
         own: Option<Vec<WriteResult>>,
     ) -> Result<Outputs, Failure> {
         service.metrics.count(Form::Unit, Outcome::Committed);
+        commit.completion = Completion::Deferred;
+        commit.is_coordinator_empty = !self.parts[0].has_writes;
         for part in &self.parts {
             commit.brings.extend(part.brings.map(|brings| (part.participant.shard, brings)));
         }

@@ -1,6 +1,7 @@
 //! Units of work that append events.
 
 use bytes::Bytes;
+use kontiki_state::transaction::{Decision, read};
 
 use super::pipeline::{ALL, Effects, LAYOUTS, Layout, NONE, Pipeline, send};
 use crate::Code;
@@ -71,4 +72,16 @@ async fn a_unit_has_at_most_one_append_and_cannot_be_prepared_then() {
     session.commit_unit(alone).await.unwrap();
     pipeline.wait_until_complete().await;
     assert_eq!(stream(&pipeline.node, "a").await, ["1@0"]);
+}
+
+/// Only a finished part expires.
+#[tokio::test(start_paused = true)]
+async fn the_empty_part_on_the_shard_of_the_store_is_finished() {
+    let pipeline = Pipeline::start(Layout::OneShard).await;
+    let unit = with_append(Unit::default(), events(&["a/1"]));
+    let id = pipeline.node.session.commit_unit(unit).await.unwrap().id;
+    pipeline.wait_until_complete().await;
+    let (view, space) = pipeline.node.broker.node().raft.shard(id.coordinator()).unwrap().view();
+    let part = read::part(view.as_ref(), space, id).unwrap().unwrap();
+    assert_eq!(part.decision, Some(Decision::Commit));
 }

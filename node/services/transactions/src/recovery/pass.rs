@@ -17,7 +17,7 @@ use kontiki_state::transaction::{Decider, Step, StepReply, Transaction, read};
 use kontiki_storage::id::ShardId;
 use tokio::time::Instant;
 
-use crate::finish::{Finish, Unfinished};
+use crate::finish::{Completion, Finish, Unfinished};
 use crate::metrics::{Form, Outcome};
 use crate::propose::{GRACE, first_step};
 use crate::{Decision, State, TransactionId, Transactions, timeouts};
@@ -125,7 +125,7 @@ async fn recover(
         }
     }
     let Some(finish) = Finish::of(&row) else { return Ok(()) };
-    let finish = Finish { unavailable, awaits_completion: true, ..finish };
+    let finish = Finish { unavailable, completion: Completion::Awaited, ..finish };
     service.finish(&finish, Instant::now() + GRACE).await.map(drop)
 }
 
