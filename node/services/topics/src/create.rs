@@ -35,6 +35,8 @@ pub enum Locator {
     /// Preferably a shard that this node leads. This saves a hop for clients that send every
     /// request over one connection.
     ClientLocal,
+    /// Preferably this shard. A unit of work that writes to only one shard takes one commit.
+    Shard(ShardId),
 }
 
 /// Partitions that the catalog has added to a topic, but that still have to be created on their
@@ -104,12 +106,16 @@ impl Topics {
     /// Returns the command that creates a topic on the shards that `locator` prefers.
     fn creation(&self, create: CreateTopic, locator: Locator) -> Command {
         let node = &self.node;
-        if locator == Locator::Balanced {
-            return Command::CreateTopic(create);
-        }
-        let mut preferred: Vec<ShardId> =
-            node.catalog.read(|catalog| catalog.placements().map(|it| it.shard).collect());
-        preferred.retain(|shard| node.router.leader(*shard) == Some(node.id));
+        let preferred = match locator {
+            Locator::Balanced => return Command::CreateTopic(create),
+            Locator::ClientLocal => {
+                let mut shards: Vec<ShardId> =
+                    node.catalog.read(|catalog| catalog.placements().map(|it| it.shard).collect());
+                shards.retain(|shard| node.router.leader(*shard) == Some(node.id));
+                shards
+            }
+            Locator::Shard(shard) => vec![shard],
+        };
         Command::CreateTopicOn { create, preferred }
     }
 

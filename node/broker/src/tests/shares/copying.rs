@@ -96,3 +96,15 @@ async fn one_fetch_passes_the_copies_of_a_deleted_backlog() {
     assert_eq!(member.fetch(1).await.unwrap(), [(499, 1)]);
     assert!(node.metric("broker_queue_delivered_total") <= 3);
 }
+
+#[tokio::test(start_paused = true)]
+async fn each_queue_is_created_in_the_shard_of_its_partition() {
+    let node = node().await;
+    prepare_partitions(&node, 4, 1).await;
+    let catalog = &node.broker.node().catalog;
+    let shard = |name: &str, partition| catalog.locate(name, partition).unwrap().shard;
+    for partition in 0..4 {
+        let queue = node.session.share_queues(GROUP, "orders", partition).unwrap().waiting;
+        assert_eq!(shard(&queue, 0), shard("orders", partition), "{queue}");
+    }
+}

@@ -211,7 +211,7 @@ impl Feeds {
                 Some(feed) => check_queue_kept(&feed)?,
                 None => ignore(Kind::Exists, self.create_share_feed(group, at, &plan, None).await)?,
             }
-            self.create_share_queues(&plan).await?;
+            self.create_share_queues(&plan, at.partition).await?;
         }
         let (queue, plan) = self.node.catalog.look_up(find)?;
         Ok((plan, queue.ok_or_else(Error::not_ready)?))
@@ -251,18 +251,21 @@ impl Feeds {
 
     /// Creates or updates the queues of a partition that has a feed.
     #[boxed]
-    async fn create_share_queues(&self, plan: &Plan) -> Result<(), Error> {
+    async fn create_share_queues(&self, plan: &Plan, partition: u32) -> Result<(), Error> {
         // This node may still know a queue that another one has deleted by creating the feed.
         self.node.catalog_barrier(self.node.default_deadline()).await?;
         let mut settings = setting_map(&QUEUE_SETTINGS);
         settings.extend(plan.derived());
         settings.insert("dead_letter".to_owned(), plan.failed_queue.clone());
-        let failed = (&plan.failed_queue, setting_map(&FAILED_SETTINGS));
-        for (name, settings) in [failed, (&plan.name, settings)] {
+        let failed = (&plan.failed_queue, setting_map(&FAILED_SETTINGS), Locator::ClientLocal);
+        // In the partition's shard, one commit stores the copies and the feed's position. The queue
+        // also has the partition's leader, from which clients fetch, after every leader change.
+        let shard = self.node.catalog.locate(&plan.topic, partition)?.shard;
+        for (name, settings, locator) in [failed, (&plan.name, settings, Locator::Shard(shard))] {
             if self.queues.queue(name).is_err() {
                 let queue = name.clone();
                 let create = Create { queue, settings, validate_only: false, if_not_exists: false };
-                let created = self.queues.create_queue(create, Locator::ClientLocal, |_| Ok(()));
+                let created = self.queues.create_queue(create, locator, |_| Ok(()));
                 ignore(Kind::Exists, Box::pin(created).await)?;
             }
         }
@@ -289,7 +292,7 @@ impl Feeds {
         let plan = self.node.catalog.look_up(|catalog| Plan::new(catalog, group, at))?;
         let _permit = self.creating.acquire().await.expect("the semaphore is never closed");
         self.create_share_feed(group, at, &plan, Some(offset)).await?;
-        self.create_share_queues(&plan).await
+        self.create_share_queues(&plan, at.partition).await
     }
 
     /// Deletes the positions and the failed records of a group without members, in one topic or in
