@@ -39,7 +39,7 @@ async fn node(partitions: u32, overrides: Overrides) -> TestNode {
 }
 
 /// Moves partition 0 of a topic to the other shard, and waits until the move has finished.
-async fn move_away(node: &TestNode, topic: &str) {
+pub(super) async fn move_away(node: &TestNode, topic: &str) {
     let core = node.broker.node();
     let at = core.catalog.locate(topic, 0).unwrap();
     let (partition, source, target) = (at.partition, at.shard, ShardId(3 - at.shard.0));

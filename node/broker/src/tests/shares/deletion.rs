@@ -3,6 +3,7 @@
 use super::*;
 use crate::Options;
 use crate::tests::cluster::three_nodes;
+use crate::tests::moves_services::move_away;
 
 async fn delete_before(node: &TestNode, offset: u64) {
     let target = DeleteTarget { topic: "orders".to_owned(), partition: 0, before: Some(offset) };
@@ -43,4 +44,46 @@ async fn a_follower_does_not_deliver_records_whose_deletion_it_has_not_applied()
         !fetched.is_empty()
     })
     .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_partition_with_an_unknown_log_start_fails_alone_and_uses_no_delivery() {
+    let node = node().await;
+    let (member, fetch) = prepare_partitions(&node, 2, 5).await;
+    // The queue of partition 0 must still grant leases when the partition's shard has failed.
+    let queue = queues(&node).waiting;
+    Box::pin(move_away(&node, &queue)).await;
+    // The first fetch from a partition starts the copying of its records.
+    for at in fetch.partitions.iter() {
+        let first = Member { at: *at, ..Member::new(&node, &node.session) };
+        assert_eq!(first.fetch(1).await.unwrap(), [(0, 1)]);
+        first.settle(0, Outcome::Accept).await.unwrap();
+    }
+    let core = node.broker.node();
+    let shard = core.catalog.locate("orders", 0).unwrap().shard;
+    core.raft.shard(shard).unwrap().quarantine("a test stops this replica").await;
+
+    let (mut failures, mut delivered) = (0, 0);
+    for _ in 0..5 {
+        let parts = node.session.share_fetch(&member.consumer, fetch.clone()).await.unwrap();
+        for (at, result) in parts {
+            if at.partition == 0 {
+                let error = result.unwrap_err();
+                assert!(error.is_retryable() && error.detail.contains("orders/0"), "{error}");
+                failures += 1;
+            } else {
+                let ranges = result.unwrap().ranges;
+                delivered += ranges.iter().map(|it| it.last + 1 - it.first).sum::<u64>();
+            }
+        }
+        // The running receives and returns end before the next fetch.
+        sleep(Duration::from_millis(50)).await;
+    }
+    assert!(failures > 0);
+    assert_eq!(delivered, 4);
+
+    sleep(Duration::from_secs(1)).await;
+    let receive = Receive { queue, max: 9, ..Receive::default() };
+    let returned = Box::pin(node.session.receive(receive)).await.unwrap();
+    assert_eq!(Vec::from_iter(returned.iter().map(|it| it.acquired)), [1; 4]);
 }
