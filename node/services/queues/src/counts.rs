@@ -11,7 +11,7 @@ use kontiki_state::queue::QueueState;
 
 /// The names of one count of messages.
 pub(crate) struct MessageCount {
-    /// The name in the output of the command line and of the console. Scripts depend on it.
+    /// The name in the output of the command line. Scripts depend on it.
     name: &'static str,
     /// The name of its gauge, without the prefix `kontiki_`.
     pub(crate) metric: &'static str,
