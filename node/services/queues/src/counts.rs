@@ -65,6 +65,11 @@ pub fn named(counts: &Counts) -> Vec<(&'static str, u64)> {
     MESSAGE_COUNTS.iter().map(|count| (count.name, (count.value)(counts))).collect()
 }
 
+/// Returns a queue's length: the messages that consumers have yet to process.
+pub fn length(counts: Counts) -> u64 {
+    counts.available + counts.leased + counts.scheduled
+}
+
 /// Counts a queue's messages. The caller adds the consumers, because not all of them are stored.
 pub(crate) fn measure(state: &QueueState) -> Counts {
     let unsettled = state.counts();

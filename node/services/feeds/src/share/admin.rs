@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use kontiki_base::{Code, Error, Kind};
 use kontiki_log::subscriptions::{NewSubscription, PatternSyntax};
-use kontiki_queues::{Create, QueueSettings};
+use kontiki_queues::{Create, QueueSettings, counts};
 use kontiki_shards::boxed;
 use kontiki_state::catalog::{
     Catalog, Feed, SUBSCRIPTIONS_MAX, SharePartition, Start, Subscription, Topic,
@@ -363,8 +363,7 @@ impl Feeds {
         let first = first.messages.first();
         let first = first.and_then(|(it, _)| records::offset_of(it, &topic, at.partition));
         let start = first.unwrap_or(position);
-        let counts = described.counts;
-        let waiting = lag.records + counts.available + counts.leased + counts.scheduled;
+        let waiting = lag.records + counts::length(described.counts);
         let oldest_ms = described.oldest_ms.into_iter().chain(lag.oldest_ms).min();
         Ok(Progress { topic, at, start, end: end.max(start), waiting, oldest_ms })
     }

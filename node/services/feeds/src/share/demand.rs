@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use kontiki_base::Error;
-use kontiki_queues::MESSAGES_MAX;
+use kontiki_queues::{MESSAGES_MAX, counts};
 use kontiki_raft::Shard;
 use kontiki_shards::wire::call;
 use kontiki_shards::{boxed, is_ready_leader};
@@ -91,7 +91,7 @@ impl Feeds {
         }
         let window = u64::from(settings.in_flight_max).max(1);
         let length_max = u64::try_from(settings.length_max).unwrap_or(u64::MAX);
-        let length = counts.available + counts.leased + counts.scheduled;
+        let length = counts::length(counts::from_peer(&counts));
         let limit = (WINDOWS * window).min(length_max);
         let free = limit.saturating_sub(length);
         // A small unit of work takes as many commits as a full one. But a step must fit into a

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
+use kontiki_queues::counts;
 use kontiki_state::catalog::SharePartition;
 use tokio::time::Instant;
 
@@ -36,8 +37,7 @@ pub(super) fn add_lag(
         let queue = activity.queues.binary_search_by(|it| it.queue.cmp(name));
         let (Some(SharePartition { group, at, .. }), Ok(queue)) = (share, queue) else { continue };
         let queue = &activity.queues[queue];
-        let length =
-            queue.stats.map(|it| it.counts.available + it.counts.leased + it.counts.scheduled);
+        let length = queue.stats.map(|it| counts::length(it.counts));
         let none = (Duration::ZERO, at.partition);
         let new = Backlog { lag: Some(0), stalled: none, unfetched: none };
         let backlog = backlogs.entry((group, feed.pattern.clone(), at.topic.0)).or_insert(new);

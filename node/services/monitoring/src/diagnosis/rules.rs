@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use kontiki_base::discards::Reason;
-use kontiki_queues::{BreakerState, Counts};
+use kontiki_queues::{BreakerState, Counts, counts};
 use kontiki_state::catalog::SharePartition;
 use kontiki_transactions::State;
 use kontiki_transactions::admin::TransactionInfo;
@@ -84,8 +84,7 @@ impl VisibleActivity {
                 return Some(symptom(kind, moving, Evidence::TargetMissing(name.clone())));
             };
             let target = &self.all.queues[at];
-            let counts = target.stats.map(|it| it.counts);
-            let length = counts.map(|it| it.available + it.leased + it.scheduled);
+            let length = target.stats.map(|it| counts::length(it.counts));
             let limit = u64::try_from(target.settings.length_max);
             if stuck > 0 && limit.is_ok_and(|limit| length >= Some(limit)) {
                 return Some(symptom(Kind::Stuck, stuck, Evidence::TargetFull(name.clone())));
