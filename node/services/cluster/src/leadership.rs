@@ -130,9 +130,14 @@ fn best_voter(
     voters.rotate_left(first);
     voters.into_iter().min_by_key(|it| {
         let lag = lag(status, *it);
-        let bytes = bytes_after(LogIndex(status.last.0.saturating_sub(lag)));
+        let matched = LogIndex(status.last.0.saturating_sub(lag));
+        let bytes = bytes_after(matched);
+        // The size of entries is unknown if they are purged, or older than this replica's start.
+        // As in `lag_of`, a voter that lacks applied entries of unknown size has not caught up.
+        let lacks_many_bytes =
+            bytes.map_or(matched < status.applied, |it| it > crate::lag::BYTES_MAX);
         // A voter that is far behind cannot take over in time, however fit its node is.
-        let is_far = lag > CAUGHT_UP_LAG_MAX || bytes.is_some_and(|it| it > crate::lag::BYTES_MAX);
+        let is_far = lag > CAUGHT_UP_LAG_MAX || lacks_many_bytes;
         (is_far, rank(it.node()), if is_one_batch(lag, bytes) { 0 } else { lag })
     })
 }
@@ -191,6 +196,16 @@ mod tests {
         assert_eq!(successors(|_| Rank::Fit, 1 << 20), [2; 3]);
         let rank = |node: NodeId| if node.0 == 2 { Rank::LowDisk } else { Rank::Fit };
         assert_eq!(successors(rank, 1 << 20), [2; 3]);
+    }
+
+    #[test]
+    fn a_follower_that_lacks_applied_entries_of_unknown_size_is_not_chosen() {
+        let rank = |node: NodeId| if node.0 == 2 { Rank::LowDisk } else { Rank::Fit };
+        let bytes_after = |matched: LogIndex| (matched.0 == 5_000).then_some(0);
+        let best = |status: Status| best_voter(&status, |_| true, rank, bytes_after);
+        assert_eq!(best(status(0)), Some(replica(2)));
+        let unapplied = Status { applied: LogIndex(4_900), ..status(0) };
+        assert_eq!(best(unapplied), Some(replica(3)), "node 3 has all applied entries");
     }
 
     #[test]
