@@ -4,6 +4,7 @@
 //! * [`error`]: errors returned to callers; [`options`]: settings
 //! * [`memory`], [`Budget`]: memory limits for clients; [`WriteWindow`]: limits unfinished writes
 //! * [`Tasks`]: supervised tasks; [`Backoff`]: retry delays; [`Claim`]: canceling an operation
+//! * [`CpuTimer`]: the cost of background work
 //! * [`batch`]: building record batches
 //! * [`headers`]: reserved headers, and the properties that all protocols share
 //! * [`filters`]: compiling filters; [`NameFilter`]: the names that a client may see
@@ -17,6 +18,7 @@ mod backoff;
 pub mod batch;
 mod budget;
 mod claim;
+mod clock;
 pub mod dead_letter_targets;
 pub mod discards;
 pub mod error;
@@ -34,6 +36,7 @@ mod write_window;
 pub use self::backoff::Backoff;
 pub use self::budget::{Budget, Share};
 pub use self::claim::Claim;
+pub use self::clock::CpuTimer;
 pub use self::error::{Code, Error, Kind, QuorumShortfall};
 pub use self::name_filter::NameFilter;
 pub use self::options::{InvalidOption, Options};

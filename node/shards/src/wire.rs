@@ -192,7 +192,7 @@ pub struct Found {
 pub struct Counted {
     #[n(0)]
     pub records: u64,
-    /// The time spent counting, in microseconds.
+    /// The CPU time spent counting, in microseconds.
     #[n(1)]
     pub busy_us: u32,
 }

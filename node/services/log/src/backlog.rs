@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
+use kontiki_base::CpuTimer;
 use kontiki_raft::Shard;
 use kontiki_shards::leader_read::StorageResult;
 use kontiki_state::model_mutant::ModelMutant;
@@ -18,7 +19,6 @@ use kontiki_state::partition::read::{self, Batch, BatchReadPlan, FetchLimit};
 use kontiki_storage::id::{Offset, PartitionId};
 use kontiki_storage::key::index::IndexKeys;
 use parking_lot::Mutex;
-use tokio::time::Instant;
 
 use crate::isolation::{BatchKind, Outcomes};
 
@@ -38,7 +38,7 @@ pub struct Backlog {
     pub records: u64,
     /// Append time of the oldest record, in milliseconds since the Unix epoch.
     pub oldest_ms: Option<i64>,
-    /// The time that the partition's leader spent counting.
+    /// The CPU time that the partition's leader spent counting.
     pub busy: Duration,
 }
 
@@ -111,7 +111,7 @@ impl<'a> Counter<'a> {
         let epoch = state.epoch(self.replica.role().term);
         let log = LogVersion { partition: id, epoch, compaction, removals };
         self.rows_left = self.rows_left.max(COUNT_ROWS_MIN);
-        let (mut total, mut started) = (Backlog::default(), Instant::now());
+        let (mut total, mut timer) = (Backlog::default(), CpuTimer::start());
         while next < dense_from && self.rows_left > 0 {
             let Some((page, rows)) = self.next_page(log, state, next, dense_from)? else { break };
             total.records += page.records;
@@ -120,9 +120,9 @@ impl<'a> Counter<'a> {
             self.rows_left = self.rows_left.saturating_sub(rows);
             self.rows_since_yield += rows;
             if self.rows_since_yield >= PAGE_ROWS {
-                total.busy += started.elapsed();
+                total.busy += timer.used();
                 tokio::task::yield_now().await;
-                (self.rows_since_yield, started) = (0, Instant::now());
+                (self.rows_since_yield, timer) = (0, CpuTimer::start());
             }
         }
         if next < to {
@@ -132,7 +132,7 @@ impl<'a> Counter<'a> {
                 total.oldest_ms = first.map(|batch| batch.row.append_time);
             }
         }
-        total.busy += started.elapsed();
+        total.busy += timer.used();
         Ok(total)
     }
 

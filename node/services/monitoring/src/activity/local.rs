@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use kontiki_base::CpuTimer;
 use kontiki_base::discards::Reason;
 use kontiki_groups::stored::StoredPositions;
 use kontiki_proto::node::ActivityPart;
@@ -17,7 +18,6 @@ use kontiki_state::transaction::read as transaction_rows;
 use kontiki_storage::Error;
 use kontiki_storage::id::PartitionId;
 use tokio::sync::mpsc;
-use tokio::time::Instant;
 
 use crate::state::Monitoring;
 
@@ -44,13 +44,13 @@ pub fn stream_report(monitoring: &Arc<Monitoring>) -> mpsc::Receiver<ActivityPar
 
 type SendResult = Result<(), mpsc::error::SendError<ActivityPart>>;
 
-/// Microseconds elapsed since `since`.
-fn busy_us(since: Instant) -> u32 {
-    u32::try_from(since.elapsed().as_micros()).unwrap_or(u32::MAX)
+/// Returns the CPU time that `timer` has measured, in microseconds.
+fn busy_us(timer: CpuTimer) -> u32 {
+    u32::try_from(timer.used().as_micros()).unwrap_or(u32::MAX)
 }
 
 async fn send_report(monitoring: &Monitoring, parts: &mpsc::Sender<ActivityPart>) -> SendResult {
-    let started = Instant::now();
+    let timer = CpuTimer::start();
     let lags = monitoring.log.subscription_lags();
     let mut discards = monitoring.node.discards.recent();
     monitoring.node.catalog.read(|catalog| {
@@ -76,7 +76,7 @@ async fn send_report(monitoring: &Monitoring, parts: &mpsc::Sender<ActivityPart>
         transaction_rows::totals(view.as_ref(), space).is_ok_and(|totals| totals.unfinished > 0)
     });
     let first = ActivityPart { subscriptions, attached, has_transactions, ..Default::default() };
-    parts.send(ActivityPart { busy_us: busy_us(started), has_readers: true, ..first }).await?;
+    parts.send(ActivityPart { busy_us: busy_us(timer), has_readers: true, ..first }).await?;
     for chunk in Vec::from_iter(discards).chunks(TOPICS_PER_PART) {
         parts.send(ActivityPart { discards: chunk.to_vec(), ..ActivityPart::default() }).await?;
     }
@@ -89,7 +89,7 @@ async fn send_report(monitoring: &Monitoring, parts: &mpsc::Sender<ActivityPart>
     for shard in monitoring.node.led_shards() {
         let mut after = None;
         loop {
-            let started = Instant::now();
+            let timer = CpuTimer::start();
             let (partitions, last) = match read_page(monitoring, &shard, after) {
                 Ok(page) => page,
                 Err(error) => {
@@ -97,7 +97,7 @@ async fn send_report(monitoring: &Monitoring, parts: &mpsc::Sender<ActivityPart>
                     break;
                 }
             };
-            let busy_us = self::busy_us(started);
+            let busy_us = self::busy_us(timer);
             parts.send(ActivityPart { partitions, busy_us, ..Default::default() }).await?;
             if last.is_none() {
                 break;
@@ -117,7 +117,7 @@ async fn send_groups(
 ) -> SendResult {
     let mut after = String::new();
     loop {
-        let started = Instant::now();
+        let timer = CpuTimer::start();
         let page = match monitoring.groups.stored_positions(shard, &after) {
             Ok(page) => page,
             Err(error) => {
@@ -126,12 +126,12 @@ async fn send_groups(
             }
         };
         let Some(last) = page.last() else {
-            let (group_shards, busy_us) = (vec![shard.id().0], self::busy_us(started));
+            let (group_shards, busy_us) = (vec![shard.id().0], self::busy_us(timer));
             return parts.send(ActivityPart { group_shards, busy_us, ..Default::default() }).await;
         };
         after.clone_from(&last.group);
         let groups = page.into_iter().map(group_report).collect();
-        let busy_us = self::busy_us(started);
+        let busy_us = self::busy_us(timer);
         parts.send(ActivityPart { groups, busy_us, ..Default::default() }).await?;
         tokio::task::yield_now().await;
     }

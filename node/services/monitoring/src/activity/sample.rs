@@ -28,8 +28,6 @@ use crate::state::Monitoring;
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for each message of a peer's report.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
-/// The most CPU time that one partition, member or offset is assumed to add to a sample.
-const ENTRY_COST_MAX: Duration = Duration::from_micros(500);
 
 /// One node's activity report.
 #[derive(Debug, Default)]
@@ -68,7 +66,7 @@ pub(super) struct Sample {
     pub(super) unresponsive: Vec<u32>,
     /// The unread records of groups in sparse partitions, by partition id and position.
     pub(super) backlogs: HashMap<(u64, u64), u64>,
-    /// The longest time that any node spent building its report, plus the time for `backlogs`.
+    /// The most CPU time that any node spent building its report, plus that for `backlogs`.
     pub(super) busy: Duration,
 }
 
@@ -161,25 +159,6 @@ impl Sample {
             backlogs: HashMap::new(),
             busy,
         }
-    }
-
-    /// Returns the most CPU time that a sample of this size can need. Costs are measured in elapsed
-    /// time, which on a busy host mostly consists of waiting for a core.
-    pub(super) fn cost_max(&self) -> Duration {
-        // The size of a missing report is unknown, and so is the work of counting records.
-        if !self.unresponsive.is_empty() || !self.backlogs.is_empty() {
-            return Duration::MAX;
-        }
-        let mut entries = 0;
-        for report in self.reports.values() {
-            entries += report.sizes.len() + report.lag.len();
-            entries += report.readers.iter().map(|it| 1 + it.offsets.len()).sum::<usize>();
-            for group in &report.groups {
-                entries += 1 + group.members as usize;
-                entries += group.topics.iter().map(|it| it.offsets.len()).sum::<usize>();
-            }
-        }
-        ENTRY_COST_MAX * u32::try_from(entries).unwrap_or(u32::MAX)
     }
 
     /// Returns the throughput since the sample `before`, by topic.

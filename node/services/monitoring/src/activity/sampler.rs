@@ -1,9 +1,10 @@
-//! Collects a node's activity statistics periodically while clients ask for them. If collecting is
-//! slow, it runs less often, to limit CPU use.
+//! Collects a node's activity statistics periodically while clients ask for them. The more CPU time
+//! a sample needs, the longer the interval.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use kontiki_base::CpuTimer;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
@@ -16,8 +17,8 @@ use crate::state::Monitoring;
 
 /// Minimum interval between two samples of the activity statistics.
 const INTERVAL_MIN: Duration = Duration::from_secs(2);
-/// The interval between samples is this multiple of the time that a sample takes, which limits
-/// sampling to 1% of a core.
+/// The interval between samples is this multiple of a sample's CPU time, which limits sampling to
+/// 1% of a core.
 const IDLE_RATIO: u32 = 100;
 /// Replaces [`IDLE_RATIO`] while a client waits for a new sample.
 const WOKEN_IDLE_RATIO: u32 = 10;
@@ -125,9 +126,9 @@ async fn run_sampler(monitoring: Arc<Monitoring>) {
     let mut before: Option<Sample> = None;
     loop {
         let sample = Sample::collect(&monitoring).await;
-        let started = Instant::now();
+        let timer = CpuTimer::start();
         let activity = Activity::from_sample(&monitoring, &sample, before.as_ref());
-        let cost = sample.busy + started.elapsed();
+        let cost = sample.busy + timer.used();
         let idle = (cost * IDLE_RATIO).min(INTERVAL_MAX);
         let pause =
             if before.is_none() { FIRST_INTERVAL.max(idle / 4) } else { INTERVAL_MIN.max(idle) };

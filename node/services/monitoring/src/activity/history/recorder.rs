@@ -1,11 +1,11 @@
 //! Takes samples for the history and the metric of findings, whether or not a client asks for them.
-//! The more a sample costs, the longer the interval.
+//! The more CPU time a sample needs, the longer the interval.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join};
-use kontiki_base::NameFilter;
+use kontiki_base::{CpuTimer, NameFilter};
 use kontiki_cluster::Cluster;
 use tokio::time::{Instant, sleep};
 
@@ -20,7 +20,7 @@ use crate::state::Monitoring;
 const FIRST_INTERVAL: Duration = Duration::from_secs(1);
 const INTERVAL_MIN: Duration = Duration::from_secs(5);
 const INTERVAL_MAX: Duration = Duration::from_secs(600);
-/// The interval is this multiple of a sample's cost, which limits recording to 0.2% of a core.
+/// The interval is this multiple of a sample's CPU time, which limits recording to 0.2% of a core.
 const IDLE_RATIO: u32 = 500;
 /// A sample that is later than this follows a pause of the process, and has no rates.
 const DELAY_MAX: Duration = Duration::from_secs(15);
@@ -55,18 +55,18 @@ struct Baseline {
 /// Decides when the next sample is due.
 #[derive(Default)]
 struct Schedule {
-    /// The last costs, in elapsed time. Other threads can inflate that, so the lowest counts.
+    /// The CPU times of the last samples. The lowest counts, so that one expensive sample, such as
+    /// the first count of a long backlog, does not cause a gap.
     costs: [Duration; 3],
     /// The pause after the last sample; zero before the first.
     pause: Duration,
 }
 
 impl Schedule {
-    /// Sets the pause after a sample that took `cost`, of which at most `work_max` was work.
-    fn add(&mut self, cost: Duration, work_max: Duration) {
+    /// Sets the pause after a sample that needed the CPU time `cost`.
+    fn add(&mut self, cost: Duration) {
         self.costs.rotate_left(1);
-        // A very slow sample needs a long pause, or the next one would never be on time.
-        self.costs[2] = if cost < DELAY_MAX / 2 { cost.min(work_max) } else { cost };
+        self.costs[2] = cost;
         let lowest = self.costs.into_iter().min().unwrap_or_default();
         let interval = (lowest * IDLE_RATIO).clamp(INTERVAL_MIN, INTERVAL_MAX);
         self.pause = if self.pause.is_zero() { FIRST_INTERVAL } else { interval };
@@ -74,7 +74,7 @@ impl Schedule {
 
     /// Whether a sample that starts `elapsed` after the start of the last one continues it.
     fn is_on_time(&self, elapsed: Duration) -> bool {
-        // The last sample itself can take longer than `DELAY_MAX`, but then the pause is long too.
+        // A large sample can itself take longer than `DELAY_MAX`, but its pause is long too.
         elapsed < self.pause + DELAY_MAX.max(self.pause / 4)
     }
 }
@@ -85,13 +85,13 @@ async fn record(monitoring: &Arc<Monitoring>, cluster: &Cluster) {
         let (at, time_ms) = (Instant::now(), monitoring.node.time_ms());
         let earlier = before.take().filter(|it| schedule.is_on_time(at - it.at));
         let sample = Sample::collect(monitoring).await;
-        let (started, cluster) = (Instant::now(), cluster.latest());
+        let (timer, cluster) = (CpuTimer::start(), cluster.latest());
         let activity =
             Activity::from_sample(monitoring, &sample, earlier.as_ref().map(|it| &it.sample));
         let activity = Arc::new(activity);
         let all = VisibleActivity::new(Arc::clone(&activity), |_| NameFilter::all(), |_| {});
         monitoring.findings.publish(&all);
-        let own_cost = started.elapsed();
+        let own_cost = timer.used();
         let round = Round {
             monitoring,
             cluster: &cluster,
@@ -104,7 +104,7 @@ async fn record(monitoring: &Arc<Monitoring>, cluster: &Cluster) {
         let nodes = cluster.nodes.iter().filter(|node| !node.is_removed()).count();
         let reports_cost = sample.busy * u32::try_from(nodes).unwrap_or(1);
         let cost = round.record().await + own_cost + reports_cost;
-        schedule.add(cost, sample.cost_max());
+        schedule.add(cost);
         before = Some(Baseline { sample, at, time_ms });
         drop((earlier, activity, all));
         sleep(schedule.pause).await;
@@ -119,7 +119,7 @@ mod tests {
     fn slow_samples_are_taken_rarely_and_leave_no_gaps() {
         let (mut schedule, cost) = (Schedule::default(), DELAY_MAX * 2);
         let pauses = [cost; 4].map(|cost| {
-            schedule.add(cost, Duration::ZERO);
+            schedule.add(cost);
             schedule.pause
         });
         assert_eq!(pauses, [FIRST_INTERVAL, INTERVAL_MIN, INTERVAL_MAX, INTERVAL_MAX]);
@@ -128,11 +128,12 @@ mod tests {
     }
 
     #[test]
-    fn waiting_for_a_core_does_not_lengthen_the_interval() {
+    fn the_interval_follows_the_lowest_recent_cost() {
         let mut schedule = Schedule::default();
-        for _ in 0..4 {
-            schedule.add(Duration::from_millis(90), Duration::from_millis(3));
-        }
-        assert_eq!(schedule.pause, INTERVAL_MIN);
+        let pauses = [3, 3, 3, 90, 40, 40, 3].map(|cost_ms| {
+            schedule.add(Duration::from_millis(cost_ms));
+            schedule.pause.as_secs()
+        });
+        assert_eq!(pauses, [1, 5, 5, 5, 5, 20, 5]);
     }
 }

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use kontiki_base::CpuTimer;
 use kontiki_cluster::ClusterDescription;
 use kontiki_state::catalog::Catalog;
-use tokio::time::Instant;
 
 use crate::activity::sample::Change;
 use crate::activity::{
@@ -35,7 +35,7 @@ pub(super) struct Round<'a> {
 }
 
 impl Round<'_> {
-    /// Adds the sample to the store, and returns the time spent.
+    /// Adds the sample to the store, and returns the CPU time spent.
     pub(super) async fn record(self) -> Duration {
         let (activity, sampler) = (self.activity, &self.monitoring.sampler);
         let elapsed_ms = self.elapsed.and_then(|it| i64::try_from(it.as_millis()).ok());
@@ -49,16 +49,16 @@ impl Round<'_> {
         busy += self.record_all(Kind::Subscription, subscriptions, is_complete, subscription).await;
         let members = self.cluster.nodes.iter().filter(|node| !node.is_removed());
         let counts = [self.cluster.problems.len(), members.filter(|node| !node.reachable).count()];
-        let started = Instant::now();
+        let timer = CpuTimer::start();
         sampler.with_history(|store| {
             let health = values(&counts.map(|count| Some(count as f64)));
             store.record(Kind::Cluster, Kind::Cluster.name(), 0, health);
             store.finish();
         });
-        busy + started.elapsed()
+        busy + timer.used()
     }
 
-    /// Records the objects of one kind and their total, and returns the time spent. A total is
+    /// Records the objects of one kind and their total, and returns the CPU time spent. A total is
     /// unknown if one of its terms is, or if objects may be missing.
     async fn record_all<T: Sync>(
         &self,
@@ -70,7 +70,7 @@ impl Round<'_> {
         let (mut totals, mut busy) = (UNKNOWN.map(|_| 0.0_f64), Duration::ZERO);
         let Monitoring { node, sampler, .. } = self.monitoring;
         for chunk in objects.chunks(CHUNK_OBJECTS) {
-            let started = Instant::now();
+            let timer = CpuTimer::start();
             sampler.with_history(|store| {
                 let rows: Vec<_> = node.catalog.read(|catalog| {
                     chunk.iter().filter_map(|object| row(self, catalog, store, object)).collect()
@@ -80,7 +80,7 @@ impl Round<'_> {
                     totals = std::array::from_fn(|at| totals[at] + f64::from(values[at]));
                 }
             });
-            busy += started.elapsed();
+            busy += timer.used();
             tokio::task::yield_now().await;
         }
         let totals = if is_complete { totals.map(|total| total as f32) } else { UNKNOWN };

@@ -95,12 +95,3 @@ fn an_incomplete_report_is_discarded_but_its_cost_counts() {
     assert!(!now.has_queue(TOPIC));
     assert_eq!((now.busy, now.unresponsive), (busy, vec![2]));
 }
-
-#[test]
-fn the_size_of_a_complete_sample_limits_its_cost() {
-    let sizes = (0..6).map(|id| (id, (0, 0))).collect();
-    let mut small = sample(Instant::now(), vec![(1, NodeReport { sizes, ..Default::default() })]);
-    assert_eq!(small.cost_max(), Duration::from_millis(3));
-    small.unresponsive.push(2);
-    assert_eq!(small.cost_max(), Duration::MAX);
-}
