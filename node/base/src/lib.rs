@@ -9,6 +9,7 @@
 //! * [`headers`]: reserved headers, and the properties that all protocols share
 //! * [`filters`]: compiling filters; [`NameFilter`]: the names that a client may see
 //! * [`validator`]: the interface through which the schema registry validates values
+//! * [`violation`]: the error for a refused value; [`RefusalLog`]: warnings about such values
 //! * [`dead_letter_targets`]: the queues that a queue's dead letters can reach
 //! * [`discards`]: counts the messages that fail to reach a reader
 //! * [`object_metrics`]: selects and encodes the objects that have their own metrics
@@ -28,9 +29,11 @@ pub mod memory;
 mod name_filter;
 pub mod object_metrics;
 pub mod options;
+mod refusal_log;
 mod tasks;
 pub mod trace;
 pub mod validator;
+pub mod violation;
 mod write_window;
 
 pub use self::backoff::Backoff;
@@ -40,5 +43,6 @@ pub use self::clock::CpuTimer;
 pub use self::error::{Code, Error, Kind, QuorumShortfall};
 pub use self::name_filter::NameFilter;
 pub use self::options::{InvalidOption, Options};
+pub use self::refusal_log::RefusalLog;
 pub use self::tasks::{Supervisor, Tasks, spawn_for_request, task_output};
 pub use self::write_window::{WriteSlot, WriteWindow};

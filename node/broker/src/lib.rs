@@ -46,7 +46,7 @@ pub use kontiki_access as access;
 pub use kontiki_access::{Client, Principal};
 pub use kontiki_base::{
     Backoff, Code, Error, InvalidOption, Kind, Options, WriteSlot, WriteWindow, error, memory,
-    options, trace,
+    options, trace, violation,
 };
 pub use kontiki_cluster as cluster;
 pub use kontiki_cluster::backup;
@@ -64,7 +64,6 @@ pub use kontiki_queues::{exchanges, inspection, requests};
 pub use kontiki_schemas as schemas;
 pub use kontiki_shards::{
     BatchGaps, DeclarationTurn, Routing, ServingState, ShutdownGuard, TaskGroup, batching, boxed,
-    validation,
 };
 pub use kontiki_state::accounting;
 pub use kontiki_state::catalog::{

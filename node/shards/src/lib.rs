@@ -22,7 +22,7 @@
 //! * `leadership`: background work on led shards; `erasure`: deleted records in live batches
 //! * `read_limits`: memory limits for reads; `batch_cache`: partly read record batches
 //! * [`validation`]: checking values against the schemas that the catalog requires
-//! * `refusal_log`: warnings about schema violations; [`ScanFilter`]: filters decoded messages
+//! * [`ScanFilter`]: filters decoded messages
 
 // The compiler needs a higher limit for the deeply nested futures of this crate.
 #![recursion_limit = "256"]
@@ -45,7 +45,6 @@ mod node;
 pub mod outbox;
 mod read;
 mod read_limits;
-mod refusal_log;
 mod retry;
 mod route;
 mod scan_filter;

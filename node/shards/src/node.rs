@@ -6,7 +6,7 @@ use std::time::Duration;
 use kontiki_base::discards::Discards;
 use kontiki_base::memory::Memory;
 use kontiki_base::validator::Validator;
-use kontiki_base::{Budget, Error, InvalidOption, Options, Share, Supervisor, Tasks};
+use kontiki_base::{Budget, Error, InvalidOption, Options, RefusalLog, Share, Supervisor, Tasks};
 use kontiki_proto::node::raft_server::RaftServer;
 use kontiki_raft::{Clock, Committer, Dialer, FatalHook, RaftNode, RaftService, Shard};
 use kontiki_storage::Accounting;
@@ -28,7 +28,6 @@ use crate::machine::{Machines, QueueEvents};
 use crate::moves::{AppendOrder, ChangeTrackers};
 use crate::read::ReadHandler;
 use crate::read_limits::ReadLimits;
-use crate::refusal_log::RefusalLog;
 use crate::route::{self, Router};
 use crate::serving::ServingState;
 

@@ -6,13 +6,13 @@
 //! group's consumers, and each of those needs `read` on the topic itself.
 
 use kontiki_access::{Kind, Right, feed_topics, protected_only_by_feed};
-use kontiki_base::Error;
+use kontiki_base::{Error, violation};
 use kontiki_events::visibility::{EventKey, Visibilities};
 use kontiki_feeds::{
     CreateFeed, FeedFilter, FeedInfo, FeedOwner, FeedPartition, NewFeed, NewOwner, denied_feeds,
 };
 use kontiki_log::subscriptions::NewSubscription;
-use kontiki_shards::{boxed, validation};
+use kontiki_shards::boxed;
 
 use crate::counters::Verb;
 use crate::session::Session;
@@ -186,7 +186,7 @@ impl Session {
         for one in &mut partitions {
             self.caller.redact_text(&self.services.node, &mut one.error);
             if !self.client().allowed(Right::Read, Kind::Topic, &one.topic) {
-                validation::redact(&mut one.error);
+                violation::redact(&mut one.error);
             }
         }
         Ok((feed, partitions))

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_access::{Kind, Principal, Right};
-use kontiki_base::{Code, Error, Kind as ErrorKind};
+use kontiki_base::{Code, Error, Kind as ErrorKind, violation};
 use kontiki_proto::v1::ListQueuesRequest;
 use kontiki_queues::requests::{Reply, ReplyMessage, Request};
 use kontiki_queues::{
@@ -13,7 +13,7 @@ use kontiki_queues::{
     QueueSettings, Receive, Redrive, RedriveHandle, Send, SendOutcome, Settle, SettlementResult,
     Status, Task,
 };
-use kontiki_shards::{boxed, validation};
+use kontiki_shards::boxed;
 use kontiki_topics::Locator;
 use tokio::time::Instant;
 
@@ -391,7 +391,7 @@ impl Session {
         let Some(failure) = &mut task.failure else { return };
         self.caller.redact_text(&self.services.node, failure);
         if !self.client().allowed(Right::Browse, Kind::Queue, queue) {
-            validation::redact(failure);
+            violation::redact(failure);
         }
     }
 

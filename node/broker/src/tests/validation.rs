@@ -9,7 +9,7 @@ use kontiki_state::settings::Overrides;
 use super::node::{TestNode, node};
 use crate::queues::NewMessage;
 use crate::testing::orders::{self, SUBJECT};
-use crate::validation::refused_index;
+use crate::violation::refused_index;
 use crate::{Code, Error, Kind};
 
 const REQUIRED: (&str, &str) = ("schema_subject", SUBJECT);

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use std::fmt::Display;
 
 use kontiki_broker::access::policy::Service;
-use kontiki_broker::validation::without_index;
+use kontiki_broker::violation::without_index;
 use kontiki_broker::{Code as BrokerCode, Error, Kind};
 
 /// Maximum number of characters of client input that an error message quotes.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use kontiki_broker::exchanges::Publication;
 use kontiki_broker::queues::{Action, MESSAGES_MAX, Settle};
 use kontiki_broker::transactions::unit::{Unit, UnitWrite, WriteOutcome};
-use kontiki_broker::validation::without_index;
+use kontiki_broker::violation::without_index;
 use kontiki_broker::{Backoff, Code, Error, Kind};
 use tokio::time::{Instant, sleep};
 

@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use kontiki_broker::validation::without_index;
+use kontiki_broker::violation::without_index;
 use kontiki_broker::{Code, Error, Kind};
 
 /// Maximum length of a reply text, which is an AMQP short string.

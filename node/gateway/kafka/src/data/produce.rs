@@ -22,7 +22,7 @@ use kafka_protocol::protocol::StrBytes;
 use kontiki_broker::access::Kind as ResourceKind;
 use kontiki_broker::options::bounds;
 use kontiki_broker::produce::{self, Acks, Data, PartitionRecords, ProduceAck, Semantics};
-use kontiki_broker::validation::refused_index;
+use kontiki_broker::violation::refused_index;
 use kontiki_broker::{Code, Error, Kind, Routing, Session};
 use uuid::Uuid;
 

@@ -9,12 +9,13 @@ use std::time::Duration;
 use kontiki_base::filters::{self, NamedHeaders, YieldBudget};
 use kontiki_base::headers::properties::plain_copies;
 use kontiki_base::options::bounds;
+use kontiki_base::violation::without_index;
 use kontiki_base::{Code, Error, Kind, NameFilter};
 use kontiki_filter::{Evaluation, Meta};
 use kontiki_raft::Shard;
 use kontiki_records::Header;
 use kontiki_shards::ScanFilter;
-use kontiki_shards::validation::{Validation, without_index};
+use kontiki_shards::validation::Validation;
 use kontiki_state::queue::{
     Command, QueueSettings, RedriveMove, RedriveProgress, RedriveSpec, RedriveStatus, RedriveStep,
     RedriveTask, Reply, read as rows, redrive_limits as limits,

@@ -3,9 +3,10 @@
 
 use std::time::Duration;
 
-use kontiki_base::validator::Mismatch;
 use parking_lot::Mutex;
 use tokio::time::Instant;
+
+use crate::validator::Mismatch;
 
 /// Minimum time between two warnings for one destination.
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -14,11 +15,11 @@ const WARNINGS_MAX: usize = 10;
 
 /// The destinations and times of the warnings in the last interval.
 #[derive(Debug, Default)]
-pub(crate) struct RefusalLog(Mutex<Vec<(String, Instant)>>);
+pub struct RefusalLog(Mutex<Vec<(String, Instant)>>);
 
 impl RefusalLog {
     /// Logs a refusal unless that exceeds the rate. The name in `destination` is already quoted.
-    pub(crate) fn warn(&self, destination: &str, mismatch: &Mismatch) {
+    pub fn warn(&self, destination: &str, mismatch: &Mismatch) {
         if self.admit(destination) {
             let Mismatch { subject, version, path: field, reason } = mismatch;
             tracing::warn!(
