@@ -19,7 +19,7 @@
 //! * `catalog_sync`, `catalog_lease`: keeping the catalog current on all nodes; `retry`: retries
 //! * `gaps`: the rows that a salvage has lost; `wall_time`: the time that clients see
 //! * `declarations`: the limit on clients' concurrent catalog changes
-//! * `leadership`: background work on led shards; `erasure`: deleted records in live batches
+//! * `leadership`: background work on led shards
 //! * `read_limits`: memory limits for reads; `batch_cache`: partly read record batches
 //! * [`validation`]: checking values against the schemas that the catalog requires
 //! * [`ScanFilter`]: filters decoded messages
@@ -34,7 +34,6 @@ mod catalog_lease;
 mod catalog_sync;
 mod commands;
 mod declarations;
-mod erasure;
 mod gaps;
 mod hub;
 pub mod leader_read;

@@ -229,8 +229,8 @@ impl Node {
         self.validator.get().and_then(Weak::upgrade)
     }
 
-    /// Starts the tasks that track shard leaders and quorum losses, renew the lease that guarantees
-    /// that this node's catalog copy is current, and erase deleted records.
+    /// Starts the tasks that track shard leaders and quorum losses, and renew the lease that
+    /// guarantees that this node's catalog copy is current.
     pub fn spawn_tasks(self: &Arc<Self>, tasks: &mut Tasks) {
         tasks.spawn_with("leader polling", self, |it| {
             Box::pin(it.router.watch_leaders(Duration::from_secs(1)))
@@ -239,7 +239,6 @@ impl Node {
         tasks.spawn_with("catalog lease renewal", self, |it| Box::pin(it.renew_catalog_lease()));
         tasks.spawn_with("catalog lease expiry", self, |it| Box::pin(it.catalog.watch_lease()));
         tasks.spawn_with("client admission", self, |it| Box::pin(it.admit_clients()));
-        tasks.spawn_with("record erasure", self, |it| Box::pin(crate::erasure::run(it)));
         tasks.spawn_with("batch cache expiry", self, |it| Box::pin(it.reads.batches.expire()));
         tasks.spawn_with("on-demand task", self, |it| Box::pin(it.supervisor.run()));
     }

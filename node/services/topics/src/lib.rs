@@ -15,6 +15,7 @@
 //! * `refused`: delays the automatic creation of topics whose settings were refused
 //! * `sizes`: offsets and sizes of partitions
 //! * `reconcile`: makes partitions match the catalog; `retention`: deletes old records
+//! * `erasure`: erases the deleted records of batches that still have live ones
 
 // The compiler needs a higher limit for the deeply nested futures of this crate.
 #![recursion_limit = "256"]
@@ -27,6 +28,7 @@ mod delete;
 mod describe;
 mod drain;
 mod entity;
+mod erasure;
 mod error_classes;
 pub mod grace;
 mod list;
@@ -137,8 +139,8 @@ impl Topics {
         }
     }
 
-    /// Starts the tasks that make partitions match the catalog, apply retention, and clean
-    /// up after deleted partitions.
+    /// Starts the tasks that make partitions match the catalog, apply retention, erase deleted
+    /// records, and clean up after deleted partitions.
     pub fn spawn_tasks(self: &Arc<Self>, tasks: &mut Tasks) {
         tasks.spawn_with("topic reconciliation", self, |it| {
             Box::pin(reconcile::run(&it.node, &it.drains))
@@ -146,6 +148,7 @@ impl Topics {
         tasks.spawn_with("retention", self, |it| {
             Box::pin(retention::run(&it.node, &it.retained_batches))
         });
+        tasks.spawn_with("record erasure", self, |it| Box::pin(erasure::run(&it.node)));
         tasks.spawn_with("origin cleanup", self, |it| Box::pin(cleanup::run(&it.node)));
         tasks.spawn_with("partition moves", self, |it| {
             Box::pin(moves::leader::run(&it.node, &it.move_metrics))

@@ -9,6 +9,8 @@ use kontiki_base::Error;
 use kontiki_base::batch::STORED_LIMITS;
 use kontiki_raft::Shard;
 use kontiki_records::{Decompressor, RecordRef};
+use kontiki_shards::leader_read::{ReadContext, StorageResult};
+use kontiki_shards::{Node, ProposeOptions, Routing, while_leader};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::partition::erasure::{self, Deletions};
 use kontiki_state::partition::{Command, EraseRecords, PartitionState, read};
@@ -18,11 +20,6 @@ use kontiki_storage::View;
 use kontiki_storage::id::{Offset, PartitionId};
 use kontiki_storage::key::Space;
 use tokio::time::{Instant, sleep};
-
-use crate::leader_read::{ReadContext, StorageResult};
-use crate::leadership::while_leader;
-use crate::node::Node;
-use crate::route::{ProposeOptions, Routing};
 
 /// The pause between passes. It grows to a millisecond for each row that the last pass read.
 const PAUSE_MS: u64 = 15_000;
