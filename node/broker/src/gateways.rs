@@ -1,5 +1,8 @@
 //! Lets a protocol gateway collect state that each node keeps locally, such as its client
 //! connections. The gateway that asks must check the client's permissions.
+//!
+//! The broker's own queries for memory and owners use the same method, `AskGateway`, because nodes
+//! of the previous release send and expect them there. Only this file knows their text.
 
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -11,13 +14,15 @@ use kontiki_proto::node::GatewayMessage;
 use kontiki_storage::id::NodeId;
 
 use crate::broker::Broker;
-use crate::owners;
+use crate::owners::OwnerState;
 use crate::services::Services;
 
 /// Timeout for each peer's response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The query for a node's shortage of client memory, and the start of a response that reports one.
-pub(crate) const MEMORY_QUERY: &str = "kontiki.memory:";
+const MEMORY_QUERY: &str = "kontiki.memory:";
+/// The start of a query for the owner of exclusive queues. The owner's id follows.
+const OWNER_QUERY: &str = "kontiki.owner:";
 
 /// Answers a query from another node for this node's protocol state, such as its client
 /// connections.
@@ -82,9 +87,27 @@ impl Broker {
 }
 
 impl Services {
+    /// Asks `node` to describe its shortage of client memory. Returns `None` if it has none, or
+    /// does not respond.
+    pub(crate) async fn memory_shortage(&self, node: NodeId) -> Option<String> {
+        let response = self.query(node, MEMORY_QUERY.into()).await?;
+        Some(str::from_utf8(&response).ok()?.strip_prefix(MEMORY_QUERY)?.to_owned())
+    }
+
+    /// Asks `node` for the state of its owner `id`.
+    pub(crate) async fn owner_state(&self, node: NodeId, id: &str) -> OwnerState {
+        let query = Bytes::from(format!("{OWNER_QUERY}{id}"));
+        match self.query(node, query).await.as_deref() {
+            Some(b"gone") => OwnerState::Gone,
+            Some(b"closing") => OwnerState::Closing,
+            Some(_) => OwnerState::Open,
+            None => OwnerState::Unknown,
+        }
+    }
+
     /// Sends a query to one node. Returns `None` if it does not respond in time. For this node
     /// itself, only the queries of [`respond`](Self::respond) are answered.
-    pub(crate) async fn query(&self, node: NodeId, body: Bytes) -> Option<Bytes> {
+    async fn query(&self, node: NodeId, body: Bytes) -> Option<Bytes> {
         if node == self.node.id {
             return self.respond(&body);
         }
@@ -101,6 +124,11 @@ impl Services {
                 shortage.map(|it| format!("{MEMORY_QUERY}{it}")).unwrap_or_default().into(),
             );
         }
-        request.strip_prefix(owners::QUERY.as_bytes()).map(|id| self.owners.respond(id))
+        let id = request.strip_prefix(OWNER_QUERY.as_bytes())?;
+        Some(Bytes::from(match self.owners.is_closing(&String::from_utf8_lossy(id)) {
+            Some(false) => "open",
+            Some(true) => "closing",
+            None => "gone",
+        }))
     }
 }

@@ -4,11 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use parking_lot::Mutex;
-
-/// The start of a query for an owner. The owner's id follows.
-pub(crate) const QUERY: &str = "kontiki.owner:";
 
 /// The state of the connection that owns an exclusive queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -23,17 +19,6 @@ pub enum OwnerState {
     Unknown,
 }
 
-impl OwnerState {
-    pub(crate) fn parse(response: Option<&[u8]>) -> Self {
-        match response {
-            Some(b"gone") => Self::Gone,
-            Some(b"closing") => Self::Closing,
-            Some(_) => Self::Open,
-            None => Self::Unknown,
-        }
-    }
-}
-
 /// The ids of this node's owners, and whether each is closing.
 #[derive(Default, Clone)]
 pub(crate) struct Owners(Arc<Mutex<BTreeMap<String, bool>>>);
@@ -44,12 +29,9 @@ impl Owners {
         Owner { id, all: self.clone() }
     }
 
-    pub(crate) fn respond(&self, id: &[u8]) -> Bytes {
-        Bytes::from_static(match self.0.lock().get(&*String::from_utf8_lossy(id)) {
-            Some(false) => b"open",
-            Some(true) => b"closing",
-            None => b"gone",
-        })
+    /// Whether the owner `id` is closing; `None` if it is gone.
+    pub(crate) fn is_closing(&self, id: &str) -> Option<bool> {
+        self.0.lock().get(id).copied()
     }
 }
 

@@ -15,7 +15,6 @@ use tokio::time::{Instant, sleep};
 use crate::activity::{GroupUse, VisibleActivity};
 use crate::counters::Verb;
 use crate::diagnosis::{self, ClientInfo, Diagnosis, LIMIT_MAX, Query, Visitor};
-use crate::gateways::MEMORY_QUERY;
 use crate::session::Session;
 
 /// The longest wait for complete statistics, and the interval at which they are checked.
@@ -74,8 +73,8 @@ impl Session {
     #[boxed]
     pub async fn memory_shortages(&self, cluster: &ClusterDescription) -> Vec<(NodeId, String)> {
         let ask = |node: NodeId| async move {
-            let response = self.services.query(node, MEMORY_QUERY.into()).await?;
-            Some((node, str::from_utf8(&response).ok()?.strip_prefix(MEMORY_QUERY)?.to_owned()))
+            let shortage = self.services.memory_shortage(node).await?;
+            Some((node, shortage))
         };
         let pending: Vec<_> = cluster.nodes.iter().map(|it| ask(it.node)).collect();
         join_all(pending).await.into_iter().flatten().collect()

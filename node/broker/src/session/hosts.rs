@@ -13,7 +13,7 @@ use kontiki_storage::id::{NodeId, TopicId};
 use serde_json::Value;
 
 use crate::counters::Verb;
-use crate::owners::{self, Owner, OwnerState};
+use crate::owners::{Owner, OwnerState};
 use crate::session::audit::Call;
 use crate::session::{Protocol, Session};
 
@@ -62,8 +62,7 @@ impl Session {
     /// Asks `node` for the state of its owner `id`.
     #[boxed]
     pub async fn owner_state(&self, node: u32, id: &str) -> OwnerState {
-        let query = format!("{}{id}", owners::QUERY).into();
-        OwnerState::parse(self.services.query(NodeId(node), query).await.as_deref())
+        self.services.owner_state(NodeId(node), id).await
     }
 
     /// Checks that the node does not send this protocol's clients elsewhere.
