@@ -2,6 +2,8 @@
 //!
 //! `scripts/cargo run -p kontiki-cqrs --example orders -- 127.0.0.1:9640,127.0.0.1:9650 17`
 
+#![allow(clippy::print_stdout, reason = "the program prints its results")]
+
 use std::time::Duration;
 
 use kontiki_client::{Client, Options, WorkerOptions, v1};

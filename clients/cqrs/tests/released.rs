@@ -1,7 +1,7 @@
 //! Checks that programs written against the previous release of this crate still compile.
 
 // The frozen files cannot follow new lints.
-#![allow(dead_code, unused_macros, clippy::all, clippy::pedantic)]
+#![allow(dead_code, unused_macros, clippy::all, clippy::pedantic, clippy::print_stdout)]
 
 #[macro_use]
 #[path = "../../rust/tests/released/checks.rs"]

@@ -4,7 +4,7 @@
 //! extend the API without that.
 
 // The frozen files cannot follow new lints.
-#![allow(dead_code, clippy::all, clippy::pedantic)]
+#![allow(dead_code, clippy::all, clippy::pedantic, clippy::print_stdout)]
 
 #[macro_use]
 #[path = "released/checks.rs"]

@@ -182,6 +182,7 @@ enum Workload {
 }
 
 /// Runs a workload and prints the results.
+#[allow(clippy::print_stderr, reason = "the warning is for the user of the command")]
 pub async fn run(mut args: BenchArgs, environment: Environment) -> anyhow::Result<()> {
     if profile::IS_DEVELOPMENT {
         eprintln!("warning: {}", profile::DEVELOPMENT_NOTICE);

@@ -1,6 +1,7 @@
 //! Prints how long filters take to evaluate and to compile: `cargo bench -p kontiki-filter`.
 
 #![allow(clippy::unwrap_used)]
+#![allow(clippy::print_stdout, reason = "the program prints its results")]
 
 use std::hint::black_box;
 use std::time::Instant;

@@ -1,6 +1,7 @@
 //! Prints the time and memory that routing takes: `cargo bench -p kontiki-routing`.
 
 #![allow(clippy::unwrap_used)]
+#![allow(clippy::print_stdout, reason = "the program prints its results")]
 
 #[path = "../tests/fixtures/mod.rs"]
 mod fixtures;

@@ -2,6 +2,7 @@
 //! memory.
 
 #![allow(clippy::unwrap_used)]
+#![allow(clippy::mod_module_files, reason = "Cargo would run `tests/NAME.rs` as a test")]
 
 mod fixtures;
 

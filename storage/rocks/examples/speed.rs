@@ -1,6 +1,8 @@
 //! Measures write throughput (1 KiB rows, one sync per 64 rows) against plain `fdatasync`, and the
 //! engine's memory use.
 
+#![allow(clippy::print_stdout, reason = "the program prints its results")]
+
 use std::io::Write;
 
 use futures_util::FutureExt;

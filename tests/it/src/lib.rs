@@ -21,6 +21,8 @@
 //!
 //! [`process::binary`] selects the executable under test.
 
+#![allow(clippy::print_stdout, clippy::print_stderr, reason = "tests print diagnostics")]
+
 pub mod api;
 pub mod cluster;
 pub mod collector;

@@ -31,16 +31,6 @@ const CLOCK_USERS: &[&str] = &[
 /// The fragments that are banned in all non-test code.
 pub const BANNED: &[BannedCode] = &[
     BannedCode {
-        code: "println!",
-        reason: "use tracing",
-        allowed: &["node/bench", "node/cli", "examples", "build.rs"],
-    },
-    BannedCode {
-        code: "eprintln!",
-        reason: "use tracing",
-        allowed: &["node/bench", "node/cli", "examples", "build.rs"],
-    },
-    BannedCode {
         code: ".expect(\"\")",
         reason: "state why the error cannot occur",
         // This ban is checked against the raw source text. Most others are checked with the
@@ -215,47 +205,6 @@ fn is_allowed(path: &Path, allowed: &[&str]) -> bool {
     })
 }
 
-/// Finds every `unsafe` that has no `SAFETY:` comment.
-pub fn unexplained_unsafe(sources: &[Source]) -> Vec<Finding> {
-    let mut findings = Vec::new();
-    for source in sources {
-        for (number, line) in source.numbered() {
-            let is_unsafe = line
-                .code
-                .split(|c: char| !(c.is_alphanumeric() || c == '_'))
-                .any(|word| word == "unsafe");
-            if is_unsafe && !is_explained(source, number - 1) {
-                let message =
-                    "`unsafe` without a `// SAFETY:` comment that explains why it is sound";
-                findings.push(Finding::new(&source.path, number, message));
-            }
-        }
-    }
-    findings
-}
-
-/// Returns whether the line or the comment above it (skipping attributes) contains `SAFETY:`.
-fn is_explained(source: &Source, index: usize) -> bool {
-    let has_safety_comment = |at: usize| source.lines[at].comment.contains("SAFETY:");
-    let mut above = index;
-    loop {
-        if has_safety_comment(above) || source.lines[above].comment.contains("# Safety") {
-            return true;
-        }
-        let Some(next) = above.checked_sub(1) else { return false };
-        let code = source.lines[next].code.trim();
-        // Keep searching upward for the safety comment, past other comments, attributes and a line
-        // that ends with `=`.
-        if !(code.is_empty() || code.starts_with("#[") || code.ends_with('=')) {
-            return has_safety_comment(next);
-        }
-        if source.lines[next].text.trim().is_empty() {
-            return false;
-        }
-        above = next;
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -321,21 +270,10 @@ mod tests {
 
     #[test]
     fn fragments_inside_longer_words_do_not_match() {
-        assert_eq!(banned(&source("raft/src/a.rs", "//! x\nmy_println!(1);\n")), []);
+        assert_eq!(banned(&source("raft/src/a.rs", "//! x\nmy_thread_rng();\n")), []);
         assert_eq!(banned(&source("raft/src/a.rs", "//! x\nx.expect(\"a reason\");\n")), []);
         assert_eq!(banned(&source("raft/src/a.rs", "//! x\nuse rand::rngs::SmallRng;\n")), []);
         let found = banned(&source("node/broker/src/a.rs", "//! x\nuse openraft_rt::Watch;\n"));
         assert_eq!(found.len(), 1, "openraft's subcrates match too");
-    }
-
-    #[test]
-    fn unsafe_requires_a_safety_comment() {
-        let without = "fn a() {\n    unsafe { b() }\n}\n";
-        assert_eq!(unexplained_unsafe(&source("raft/src/a.rs", without))[0].line, 2);
-        let with = "fn a() {\n    // SAFETY: b has no\n    // preconditions.\n    \
-                    #[allow(unsafe_code)]\n    unsafe { b() }\n}\n";
-        assert_eq!(unexplained_unsafe(&source("raft/src/a.rs", with)), []);
-        let lint = "#![deny(unsafe_code)]\n";
-        assert_eq!(unexplained_unsafe(&source("raft/src/a.rs", lint)), []);
     }
 }

@@ -9,7 +9,7 @@
 //! | [`style`] | file and line length, headers, doc comment wording, forbidden strings |
 //! | [`size`] | size limits for crates and functions |
 //! | [`cycles`] | import cycles between the files of a crate |
-//! | [`code`] | banned code: printing, real clocks, unseeded randomness, unsupervised tasks |
+//! | [`code`] | banned code: real clocks, unseeded randomness, unsupervised tasks |
 //! | [`levels`] | feature levels up to the floor are private to the state machines |
 //! | [`options`] | every option is documented |
 //! | [`errors`] | every error code is documented |
@@ -20,7 +20,12 @@
 //! | [`dependencies`] | allowed dependencies between crates |
 //! | [`versions`] | the binary, chart, image and Python package have one version |
 //!
-//! Anything that the compiler or clippy can check is left to them.
+//! Anything that the compiler or clippy can check is left to them. Two checks resemble lints of
+//! clippy, but differ from them:
+//!
+//! * `too_many_lines` counts no comments or blank lines, and includes tests and generated code.
+//! * `disallowed_methods` cannot allow the real clock in a file without allowing all other
+//!   banned methods there.
 
 pub mod client;
 pub mod code;

@@ -57,12 +57,13 @@ pub fn missing_headers(sources: &[Source]) -> Vec<Finding> {
 }
 
 /// Finds files in a crate's `src` that do not follow the layout of modules and unit tests.
+/// Clippy finds the files named `mod.rs`.
 pub fn other_layouts(sources: &[Source]) -> Vec<Finding> {
     let message = "a module is NAME.rs with submodules in NAME/, and its tests are `mod tests`";
     let differs = |source: &&Source| {
         let path = source.path.to_string_lossy();
         path.contains("/src/")
-            && (["/mod.rs", "_test.rs", "_tests.rs"].iter().any(|end| path.ends_with(end))
+            && (["_test.rs", "_tests.rs"].iter().any(|end| path.ends_with(end))
                 || source.lines.iter().any(|line| line.code.trim().starts_with("#[path")))
     };
     sources.iter().filter(differs).map(|source| Finding::new(&source.path, 1, message)).collect()
@@ -171,7 +172,7 @@ mod tests {
         assert_eq!(missing_headers(&source("a/src/b/tests.rs", "use a;\n")), []);
 
         assert_eq!(other_layouts(&source("a/src/b/tests.rs", "use a;\n")), []);
-        assert_eq!(other_layouts(&source("a/src/b/mod.rs", "use a;\n")).len(), 1);
+        assert_eq!(other_layouts(&source("a/src/b_tests.rs", "use a;\n")).len(), 1);
         assert_eq!(other_layouts(&source("a/src/b.rs", "#[path = \"c\"]\nmod d;\n")).len(), 1);
 
         assert_eq!(generic_names(&source("a/src/utils.rs", "//! x\n")).len(), 1);

@@ -57,11 +57,6 @@ fn old_feature_levels_are_private_to_the_state_machines() {
 }
 
 #[test]
-fn every_unsafe_has_a_safety_comment() {
-    report(code::unexplained_unsafe(&REPOSITORY.sources));
-}
-
-#[test]
 fn every_option_is_documented() {
     report(options::undocumented(&REPOSITORY.sources));
 }

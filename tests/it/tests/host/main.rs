@@ -4,6 +4,7 @@
 
 // Every function of this crate is part of a test.
 #![allow(clippy::unwrap_used)]
+#![allow(clippy::print_stdout, clippy::print_stderr, reason = "tests print diagnostics")]
 
 mod cold_reads;
 mod connections;

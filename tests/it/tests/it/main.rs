@@ -51,6 +51,7 @@
 
 // Every function of this crate is part of a test.
 #![allow(clippy::unwrap_used)]
+#![allow(clippy::print_stdout, reason = "tests print diagnostics")]
 
 mod access;
 mod added_shards;
