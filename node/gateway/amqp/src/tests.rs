@@ -1,6 +1,7 @@
 //! Gateway tests, with an in-memory node and frame-level clients.
 
 mod bad_input;
+mod binary_values;
 mod client;
 mod connections;
 mod consuming;

@@ -46,5 +46,6 @@ pub use self::hosts::{Hosts, is_remote_guest};
 pub use self::policy::{EffectivePolicy, Policies, Policy};
 pub use self::queue::{Queue, QueueType};
 pub use self::settings::{normalize_stream, stream_settings};
+pub(crate) use self::tables::binary_values;
 pub use self::tables::{Arguments, arguments, table};
 pub(crate) use self::validation::age_ms;

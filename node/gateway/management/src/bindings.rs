@@ -1,5 +1,7 @@
 //! Binding endpoints. Lists include the implicit binding of each queue to the default exchange.
 
+use std::collections::BTreeMap;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use kontiki_amqp::topology::{Arguments, Binding, Destination, Queue, QueueType, VirtualHost};
@@ -40,8 +42,9 @@ impl BindingEndpoints {
     pub(crate) async fn bind(self, host: &VirtualHost, body: &Value) -> Result {
         let Self { source, destination } = self;
         let key = fields::text_or(body, "routing_key", "")?.to_owned();
+        let arguments = fields::object(body, "arguments")?;
         let binding =
-            Binding { source, destination, key, arguments: fields::object(body, "arguments")? };
+            Binding { source, destination, key, arguments, binary_values: BTreeMap::new() };
         let (Destination::Queue(name) | Destination::Exchange(name)) = &binding.destination;
         let path = format!("{}/{}", escaped(name), escaped(&properties_key(&binding)));
         host.bind(binding).await?;
@@ -150,6 +153,7 @@ fn implicit(queues: Page<String>) -> Page<Binding> {
         destination: Destination::Queue(key.clone()),
         key,
         arguments: Arguments::new(),
+        binary_values: BTreeMap::new(),
     };
     Ok(queues?.into_iter().map(binding).collect())
 }

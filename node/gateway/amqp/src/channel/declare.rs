@@ -10,6 +10,7 @@ use super::methods::{MethodResult, unexpected_method};
 use crate::message::{REPLY_QUEUE, reply_address};
 use crate::topology::{
     AmqpError, Binding, DeclareExchange, DeclareQueue, DeclaredQueue, Destination, arguments,
+    binary_values,
 };
 use crate::wire::encode::{method, short};
 
@@ -18,8 +19,9 @@ fn binding(
     destination: Destination,
     key: &str,
     table: &FieldTable,
-) -> Binding {
-    Binding { source: source.into(), destination, key: key.into(), arguments: arguments(table) }
+) -> Result<Binding, AmqpError> {
+    let (arguments, binary_values) = (arguments(table), binary_values(table)?);
+    Ok(Binding { source: source.into(), destination, key: key.into(), arguments, binary_values })
 }
 
 impl Channel {
@@ -57,12 +59,12 @@ impl Channel {
             }
             Queue::Bind(bind) => {
                 let (to, key) = self.binding_target(&bind.queue, bind.routing_key)?;
-                host.bind(binding(bind.exchange, to, &key, &bind.arguments)).await?;
+                host.bind(binding(bind.exchange, to, &key, &bind.arguments)?).await?;
                 (bind.nowait, method!(Queue, queue::BindOk {}))
             }
             Queue::Unbind(unbind) => {
                 let (to, key) = self.binding_target(&unbind.queue, unbind.routing_key)?;
-                host.unbind(binding(unbind.exchange, to, &key, &unbind.arguments)).await?;
+                host.unbind(binding(unbind.exchange, to, &key, &unbind.arguments)?).await?;
                 (false, method!(Queue, queue::UnbindOk {}))
             }
             Queue::Purge(purge) => {
@@ -133,13 +135,13 @@ impl Channel {
             }
             Exchange::Bind(bind) => {
                 let (to, key) = (Destination::Exchange(bind.destination.into()), bind.routing_key);
-                host.bind(binding(bind.source, to, key.as_str(), &bind.arguments)).await?;
+                host.bind(binding(bind.source, to, key.as_str(), &bind.arguments)?).await?;
                 (bind.nowait, method!(Exchange, exchange::BindOk {}))
             }
             Exchange::Unbind(bound) => {
                 let (to, key) =
                     (Destination::Exchange(bound.destination.into()), bound.routing_key);
-                host.unbind(binding(bound.source, to, key.as_str(), &bound.arguments)).await?;
+                host.unbind(binding(bound.source, to, key.as_str(), &bound.arguments)?).await?;
                 (bound.nowait, method!(Exchange, exchange::UnbindOk {}))
             }
             Exchange::DeclareOk(_)

@@ -1,5 +1,6 @@
 //! Converts a published AMQP message to a native message.
 
+use amq_protocol::types::{AMQPValue, LongString};
 use bytes::Bytes;
 use kontiki_broker::exchanges::Publication;
 use kontiki_broker::headers::reserved::{EXPIRATION_MS_MAX, Treatment, treatment};
@@ -161,5 +162,12 @@ fn keys(name: &str, value: Value<'_>) -> Result<Vec<String>, AmqpError> {
     let invalid =
         || precondition_failed(format_args!("invalid message: header '{name}' must be an array"));
     let all = value.as_array().ok_or_else(invalid)?.as_slice().iter();
-    Ok(all.filter_map(|key| Some(key.as_long_string()?.to_string())).collect())
+    let text = |key: &LongString| {
+        str::from_utf8(key.as_bytes()).map(str::to_owned).map_err(|_| {
+            precondition_failed(format_args!(
+                "a key in header '{name}' is not UTF-8: send it as text"
+            ))
+        })
+    };
+    all.filter_map(AMQPValue::as_long_string).map(text).collect()
 }

@@ -1,5 +1,9 @@
 //! Binding and unbinding of queues, streams and exchanges.
 
+use std::collections::BTreeMap;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use kontiki_broker::access::{Kind as ResourceKind, Right};
 use kontiki_broker::exchanges::{
     Argument, BindingQuery, BindingSpec, BindingTarget, PatternSyntax,
@@ -33,6 +37,8 @@ pub struct Binding {
     pub key: String,
     /// The binding arguments.
     pub arguments: Arguments,
+    /// The exact values of those `arguments` that are not UTF-8, by name.
+    pub binary_values: BTreeMap<String, Vec<u8>>,
 }
 
 impl VirtualHost {
@@ -102,7 +108,7 @@ impl VirtualHost {
         verb: &str,
         binding: Binding,
     ) -> Result<BindingSpec, AmqpError> {
-        let Binding { source, destination, key, arguments } = binding;
+        let Binding { source, destination, key, arguments, mut binary_values } = binding;
         check_not_default(&source)?;
         self.authorize(verb, Right::Read, ResourceKind::Exchange, &source)?;
         self.session.catalog_barrier().await?;
@@ -122,14 +128,14 @@ impl VirtualHost {
                 BindingTarget::Exchange(self.native_exchange(name)?.name.clone())
             }
         };
-        // The broker stores argument values as text. If any is not a string, also keep a JSON copy,
-        // so that an export has the original types.
+        // The broker stores argument values without types. If any is not a string, also keep a JSON
+        // copy, so that an export has the original types.
         let is_typed = !arguments.values().all(Value::is_string);
         let label = is_typed
             .then(|| (DECLARATION_LABEL.to_owned(), Value::from(arguments.clone()).to_string()));
-        let argument = |(name, value): (String, Value)| Argument {
-            name,
-            value: (!value.is_null()).then(|| text(&value).into_bytes()),
+        let argument = |(name, value): (String, Value)| {
+            let as_text = || (!value.is_null()).then(|| text(&value).into_bytes());
+            Argument { value: binary_values.remove(&name).or_else(as_text), name }
         };
         let arguments = arguments.into_iter().map(argument).collect();
         let (syntax, labels) = (PatternSyntax::Amqp, label.into_iter().collect());
@@ -149,11 +155,24 @@ impl VirtualHost {
             }
             BindingTarget::Exchange(name) => Destination::Exchange(own(name)?),
         };
-        let plain = arguments.into_iter().map(|Argument { name, value }| {
-            (name, value.as_deref().map(String::from_utf8_lossy).into())
-        });
+        let (mut plain, mut binary_values) = (Arguments::new(), BTreeMap::new());
+        for Argument { name, value } in arguments {
+            match value.map(String::from_utf8).transpose() {
+                Ok(text) => {
+                    plain.insert(name, text.into());
+                }
+                Err(error) => {
+                    binary_values.insert(name, error.into_bytes());
+                }
+            }
+        }
         let typed = labels.get(DECLARATION_LABEL).and_then(|json| serde_json::from_str(json).ok());
-        let arguments = typed.unwrap_or_else(|| plain.collect());
-        Some(Binding { source, destination, key, arguments })
+        let mut arguments: Arguments = typed.unwrap_or(plain);
+        for (name, bytes) in &binary_values {
+            // RabbitMQ's management API shows such a value with the same prefix.
+            let shown = format!("Not UTF-8, base64 is: {}", STANDARD.encode(bytes));
+            arguments.insert(name.clone(), shown.into());
+        }
+        Some(Binding { source, destination, key, arguments, binary_values })
     }
 }

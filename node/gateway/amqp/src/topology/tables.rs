@@ -1,15 +1,51 @@
 //! Converts argument tables to and from JSON, the form in which they are stored, compared and
 //! exported. Integers of all widths compare equal, as in RabbitMQ's equivalence check.
 
-use amq_protocol::types::{AMQPValue, FieldTable, ShortString};
+use std::collections::BTreeMap;
+
+use amq_protocol::types::{AMQPValue, ByteArray, FieldTable, LongString, ShortString};
 use serde_json::{Map, Value};
+
+use super::AmqpError;
 
 /// Arguments by name.
 pub type Arguments = Map<String, Value>;
 
-/// Converts a field table to JSON.
+/// Converts a field table to JSON. Bytes that are not UTF-8 are replaced.
 pub fn arguments(table: &FieldTable) -> Arguments {
     table.inner().iter().map(|(name, value)| (name.to_string(), json(value))).collect()
+}
+
+/// Returns the strings and byte arrays of a table that are not UTF-8, which JSON cannot hold.
+///
+/// # Errors
+/// Reply code 406 if such a value is in an array or a nested table, which are compared as JSON.
+pub(crate) fn binary_values(table: &FieldTable) -> Result<BTreeMap<String, Vec<u8>>, AmqpError> {
+    let mut values = BTreeMap::new();
+    for (name, value) in table.inner() {
+        if let Some(bytes) = as_binary(value) {
+            values.insert(name.to_string(), bytes.to_vec());
+        } else if contains_binary(value) {
+            let reason = format!(
+                "argument '{name}' has a nested value that is not UTF-8: send it as text, or as \
+                 an argument of its own"
+            );
+            return Err(AmqpError::new(AmqpError::PRECONDITION_FAILED, reason));
+        }
+    }
+    Ok(values)
+}
+
+fn as_binary(value: &AMQPValue) -> Option<&[u8]> {
+    let string = value.as_long_string().map(LongString::as_bytes);
+    let bytes = string.or_else(|| value.as_byte_array().map(ByteArray::as_slice));
+    bytes.filter(|bytes| str::from_utf8(bytes).is_err())
+}
+
+fn contains_binary(value: &AMQPValue) -> bool {
+    as_binary(value).is_some()
+        || value.as_array().is_some_and(|array| array.as_slice().iter().any(contains_binary))
+        || value.as_field_table().is_some_and(|table| table.inner().values().any(contains_binary))
 }
 
 /// Converts JSON to a field table, skipping names that exceed the short string limit.
