@@ -105,7 +105,7 @@ impl<C: Command> Handler<C> {
     }
 
     async fn respond(&self, message: &v1::IncomingMessage) -> Result<Response, Error> {
-        let id = message::non_empty(message, message::COMMAND_ID);
+        let id = message::id(message, message::COMMAND_ID)?.filter(|id| !id.is_empty());
         let key = id.map(|id| format!("command:{}:{id}", self.queue));
         let mut retries = Retries::default();
         loop {

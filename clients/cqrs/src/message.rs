@@ -20,14 +20,31 @@ pub(crate) fn header(name: &str, value: impl Into<String>) -> v1::Header {
     v1::Header { name: name.to_owned(), value: Some(Bytes::from(value.into())) }
 }
 
+fn value<'a>(message: &'a v1::IncomingMessage, name: &str) -> Option<&'a [u8]> {
+    message.headers.iter().find(|header| header.name == name)?.value.as_deref()
+}
+
 /// Returns the text of a message's first header with this name.
 pub(crate) fn text(message: &v1::IncomingMessage, name: &str) -> Option<String> {
-    let value = message.headers.iter().find(|header| header.name == name)?.value.as_ref()?;
-    Some(String::from_utf8_lossy(value).into_owned())
+    value(message, name).map(|value| String::from_utf8_lossy(value).into_owned())
+}
+
+/// Like [`text`], but refuses invalid bytes, because replacing them could make two ids equal.
+pub(crate) fn id(message: &v1::IncomingMessage, name: &str) -> Result<Option<String>, Error> {
+    value(message, name).map(|value| utf8(name, value)).transpose()
+}
+
+/// Decodes an id or a key, which the error calls `subject`.
+pub(crate) fn utf8(subject: &str, bytes: &[u8]) -> Result<String, Error> {
+    str::from_utf8(bytes).map(str::to_owned).map_err(|_| not_utf8(subject, bytes))
+}
+
+pub(crate) fn not_utf8(subject: &str, bytes: &[u8]) -> Error {
+    Error::Invalid(format!("{subject} is not UTF-8: \"{}\"", bytes.escape_ascii()))
 }
 
 /// Like [`text`], but an empty header counts as absent.
-pub(crate) fn non_empty(message: &v1::IncomingMessage, name: &str) -> Option<String> {
+fn non_empty(message: &v1::IncomingMessage, name: &str) -> Option<String> {
     text(message, name).filter(|text| !text.is_empty())
 }
 
@@ -103,5 +120,16 @@ mod tests {
         let message = v1::IncomingMessage { headers, ..Default::default() };
         assert!(!expects_reply(&message));
         assert_eq!(decode::<Event>(&message), Ok(Event::Closed));
+    }
+
+    #[test]
+    fn an_id_that_is_not_utf8_is_refused() {
+        let binary = v1::Header { name: COMMAND_ID.to_owned(), value: Some(vec![0xff].into()) };
+        let headers = vec![binary, header("other", "é")];
+        let message = v1::IncomingMessage { headers, ..Default::default() };
+        let expected = Error::Invalid(r#"command-id is not UTF-8: "\xff""#.to_owned());
+        assert_eq!(id(&message, COMMAND_ID), Err(expected));
+        assert_eq!(id(&message, "other"), Ok(Some("é".to_owned())));
+        assert_eq!(id(&message, "missing"), Ok(None));
     }
 }

@@ -180,7 +180,7 @@ impl Entries {
         let Some(records) = self.next_records().await? else { return Ok(None) };
         let mut entries = Vec::with_capacity(records.len());
         for record in records.into_iter().filter_map(|found| found.record) {
-            let key = String::from_utf8_lossy(&record.key.unwrap_or_default()).into_owned();
+            let key = crate::message::utf8("key", &record.key.unwrap_or_default())?;
             let value = json::decode(&key, &record.value.unwrap_or_default())?;
             entries.push((key, value));
         }

@@ -33,7 +33,7 @@ pub trait Saga: Aggregate {
     type Message: DeserializeOwned + Send + Sync;
 
     /// Returns the id of the saga that a message is for. For an event from a feed, `key` is its
-    /// stream.
+    /// stream. A message is dead-lettered if its id depends on bytes of the key that are not UTF-8.
     fn id(message: &Self::Message, key: &str) -> String;
 
     /// Decides a step. It is called again after a conflict, so it must have no other effects.
@@ -268,7 +268,9 @@ fn decode<S: Saga>(
     received: &v1::IncomingMessage,
 ) -> Result<Decoded<S::Message>, Error> {
     let text = |name: &str| message::text(received, name);
-    if let (Some(id), Some(name)) = (text(SAGA_ID), text(TIMEOUT)) {
+    if let Some(name) = text(TIMEOUT)
+        && let Some(id) = message::id(received, SAGA_ID)?
+    {
         return Ok(Decoded { id, input: Input::Timeout(name), key: None });
     }
     if let Some(correlation_id) = text("kontiki.correlation-id")
@@ -282,6 +284,34 @@ fn decode<S: Saga>(
         return Ok(Decoded { id: id.to_owned(), input, key });
     }
     let decoded: S::Message = message::decode(received)?;
-    let key = String::from_utf8_lossy(received.key.as_deref().unwrap_or_default());
-    Ok(Decoded { id: S::id(&decoded, &key), input: Input::Message(decoded), key: None })
+    let id = id_from_key(received.key.as_deref().unwrap_or_default(), |key| S::id(&decoded, key))?;
+    Ok(Decoded { id, input: Input::Message(decoded), key: None })
+}
+
+/// Returns the id that `id_for` derives from a key. It must not depend on bytes that are not UTF-8,
+/// or different keys could select one saga. A saga that ignores its keys accepts any.
+fn id_from_key(key: &[u8], id_for: impl Fn(&str) -> String) -> Result<String, Error> {
+    if let Ok(text) = str::from_utf8(key) {
+        return Ok(id_for(text));
+    }
+    // The id depends on the invalid bytes if it changes with their replacement.
+    let text = String::from_utf8_lossy(key);
+    let id = id_for(&text);
+    if id != id_for(&text.replace(char::REPLACEMENT_CHARACTER, "?")) {
+        return Err(message::not_utf8("key", key));
+    }
+    Ok(id)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_binary_key_is_refused_only_if_it_selects_the_saga() {
+        assert_eq!(id_from_key("é\u{fffd}".as_bytes(), str::to_owned), Ok("é\u{fffd}".to_owned()));
+        assert_eq!(id_from_key(b"a\xff", |_| "7".to_owned()), Ok("7".to_owned()));
+        let expected = Error::Invalid(r#"key is not UTF-8: "a\xff""#.to_owned());
+        assert_eq!(id_from_key(b"a\xff", str::to_owned), Err(expected));
+    }
 }

@@ -30,6 +30,14 @@ def text(message: Message, header: str) -> str | None:
     return None if value is None else value.decode(errors="replace")
 
 
+def utf8(subject: str, data: bytes | None) -> str:
+    """Decodes an id or a key. Replacing invalid bytes could make two of them equal."""
+    try:
+        return (data or b"").decode()
+    except UnicodeDecodeError:
+        raise InvalidError(f"{subject} is not UTF-8: {data!r}") from None
+
+
 def decode(message: Message, kinds: Iterable[type]) -> object:
     """Decodes a command, a query, or an event that a feed has copied."""
     name = text(message, TYPE) or text(message, "kontiki.event.type")

@@ -118,7 +118,7 @@ class CommandHandlers(Generic[A]):
 
     def _decide(self, message: Message) -> tuple[_Decision, int]:
         """Returns the decision that counts, and the position of its last event, or else 0."""
-        command_id = _wire.text(message, _wire.COMMAND_ID)
+        command_id = _wire.utf8(_wire.COMMAND_ID, message.header(_wire.COMMAND_ID))
         key = f"command:{message.queue}:{command_id}" if command_id else None
         return retry_conflicts(lambda: self._execute(message, key))
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import TypeVar
 
 from kontiki.client import Client
-from kontiki.cqrs import _json
+from kontiki.cqrs import _json, _wire
 from kontiki.cqrs.errors import InconsistentModelError
 from kontiki.errors import NotFoundError, ProjectorBehindError
 from kontiki.lookups import After
@@ -50,7 +50,7 @@ class ReadModel:
         """Yields each key with `prefix` and its value, in order, from `start` to before `end`."""
         wait = self._after(after, self._timeout)
         for record in self.lookups.list(prefix, start=start, end=end, after=wait):
-            key = (record.key or b"").decode(errors="replace")
+            key = _wire.utf8("key", record.key)
             yield key, _json.decode(record.value or b"", kind, repr(key), ordered=False)
 
     def checkpoint(self) -> int | None:

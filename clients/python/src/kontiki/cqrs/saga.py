@@ -63,7 +63,8 @@ class Saga(Aggregate):
     def id_for(cls, input: Any, key: str) -> str:  # noqa: ANN401
         """Returns the id of the saga that one of the `inputs` is for: by default, its first field.
 
-        `key` is the key of its message; for an event from a feed, the stream.
+        `key` is the key of its message; for an event from a feed, the stream. A message is
+        rejected if its id depends on bytes of the key that are not UTF-8.
         """
         return _wire.first_field(input)
 
@@ -158,9 +159,9 @@ class SagaRunner(Service, Generic[S]):
 
     def _decode(self, message: Message) -> tuple[str, object, str | None]:
         """Returns the saga's id, the input and, for a reply, the key that its repeats share."""
-        id, timeout = _wire.text(message, _SAGA_ID), _wire.text(message, _TIMEOUT)
-        if id is not None and timeout is not None:
-            return id, Timeout(timeout), None
+        saga_id, timeout = message.header(_SAGA_ID), _wire.text(message, _TIMEOUT)
+        if saga_id is not None and timeout is not None:
+            return _wire.utf8(_SAGA_ID, saga_id), Timeout(timeout), None
         correlation_id = _wire.text(message, "kontiki.correlation-id") or ""
         if correlation_id.count(":") >= 2 and not _wire.expects_reply(message):
             command, command_id, id = correlation_id.split(":", 2)
@@ -172,8 +173,7 @@ class SagaRunner(Service, Generic[S]):
             )
         kind = self._repository.kind
         input = _wire.decode(message, kind.inputs)
-        id = kind.id_for(input, (message.key or b"").decode(errors="replace"))
-        return _callbacks.completed(id, "id_for"), input, None
+        return _id_from_key(kind, input, message.key or b""), input, None
 
     def _step(self, id: str, input: object, key: str | None, message: Message) -> None:
         with _rejecting(message):
@@ -197,6 +197,17 @@ class SagaRunner(Service, Generic[S]):
             unit.send(self._timeouts if queue is None else queue, outgoing)
         with _rejecting(message):
             self._repository.commit(saga, unit)
+
+
+def _id_from_key(kind: type[Saga], input: object, key: bytes) -> str:
+    """Returns the id of an input's saga. It must not depend on bytes that are not UTF-8, or
+    different keys could select one saga. A saga that ignores its keys accepts any."""
+    text = key.decode(errors="replace")
+    id = _callbacks.completed(kind.id_for(input, text), "id_for")
+    # The id depends on the invalid bytes if it changes with their replacement.
+    if text.encode() != key and id != kind.id_for(input, text.replace("\ufffd", "?")):
+        raise InvalidError(f"key is not UTF-8: {key!r}")
+    return id
 
 
 @contextlib.contextmanager
