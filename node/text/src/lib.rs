@@ -72,10 +72,12 @@ pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, String> {
     })
 }
 
-/// Converts a file with a byte-order mark to UTF-8 without the mark. Any other file, or one that
-/// cannot be decoded, is returned unchanged.
-pub fn to_utf8(bytes: Vec<u8>) -> Vec<u8> {
-    decode(&bytes).map(|text| text.into_owned().into_bytes()).unwrap_or(bytes)
+/// Like [`decode`], but replaces invalid bytes with U+FFFD. It is only for files whose data is
+/// ASCII, such as PEM: their comments may be in any encoding, and their parser refuses a
+/// replacement in the data.
+pub fn decode_lossy(bytes: &[u8]) -> Cow<'_, str> {
+    let (text, _encoding, _has_errors) = UTF_8.decode(bytes);
+    text
 }
 
 /// Returns the name of the encoding indicated by a leading byte-order mark, if any.

@@ -73,9 +73,7 @@ fn read_bytes(path: &Path) -> Result<Vec<u8>, KeyFileError> {
 
 /// Reads a file only for its keys, so its comments may be in any encoding.
 fn read(path: &Path) -> Result<String, KeyFileError> {
-    Ok(String::from_utf8_lossy(&kontiki_text::to_utf8(read_bytes(path)?))
-        .trim_start_matches('\u{feff}')
-        .to_owned())
+    Ok(kontiki_text::decode_lossy(&read_bytes(path)?).into_owned())
 }
 
 impl KeyFile {
@@ -147,9 +145,8 @@ impl KeyFile {
         // The comments are written back, so all of the file must be readable.
         let bytes = read_bytes(path)?;
         let old = kontiki_text::decode(&bytes).map_err(io::Error::other).map_err(failed(path))?;
-        let old = old.trim_start_matches('\u{feff}');
-        Self::parse_to_encrypt(path, old)?;
-        let text = Self::text(&Key::generate()) + old;
+        Self::parse_to_encrypt(path, &old)?;
+        let text = Self::text(&Key::generate()) + &old;
         if text.len() as u64 > BYTES_MAX {
             let reason = format!("would exceed {BYTES_MAX} bytes; remove unused keys");
             return Err(KeyFileError::Invalid { path: path.to_owned(), reason });
@@ -233,6 +230,16 @@ mod tests {
         let text = format!("\u{feff}{}", KeyFile::text(&key));
         fs::write(&path, Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes))).unwrap();
         assert_eq!(KeyFile::load_to_encrypt(&path).unwrap().0, [key]);
+    }
+
+    #[test]
+    fn a_file_with_a_utf8_byte_order_mark_can_be_rotated() {
+        let dir = tempfile::tempdir().unwrap();
+        let (path, key) = (dir.path().join("keys"), Key::generate());
+        fs::write(&path, format!("\u{feff}{}", KeyFile::text(&key))).unwrap();
+        assert_eq!(KeyFile::load_to_encrypt(&path).unwrap().primary(), &key);
+        KeyFile::rotate(&path).unwrap();
+        assert_eq!(KeyFile::load(&path).unwrap().0[1], key);
     }
 
     #[test]

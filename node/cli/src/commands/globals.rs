@@ -1,6 +1,6 @@
 //! Flags shared by all client commands: profile, addresses, output format, timeout and security.
 
-use std::convert::Infallible;
+use std::borrow::Cow;
 
 use clap::{Args, ValueEnum};
 use kontiki_client::{Client, Error, Options, Security};
@@ -82,8 +82,8 @@ fn quantity<T: TryFrom<i64>>(unit: Unit, text: &str) -> Result<T, String> {
 
 /// Strips a leading byte-order mark, which an argument has if it was read from a file saved on
 /// Windows, as in `--filter "$(cat filter.cel)"`.
-pub(super) fn strip_bom(text: &str) -> Result<String, Infallible> {
-    Ok(text.trim_start_matches('\u{feff}').to_owned())
+pub(super) fn strip_bom(text: &str) -> Result<String, String> {
+    kontiki_text::decode(text.as_bytes()).map(Cow::into_owned)
 }
 
 /// Parses a number of seconds or a duration with a unit.

@@ -151,11 +151,12 @@ impl Gateway {
                 .ok_or_else(|| ApiError::bad_request("the form has no complete field \"file\""))?,
             None => &text[..],
         };
-        let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
-        let fields = serde_json::from_slice(if text.is_empty() { b"{}" } else { text });
-        let fields = fields.map_err(|parse_error| {
-            ApiError::bad_request(format!("request body is not a JSON object: {parse_error}"))
-        })?;
+        let invalid = |reason: String| {
+            ApiError::bad_request(format!("request body is not a JSON object: {reason}"))
+        };
+        let text = kontiki_text::decode(text).map_err(invalid)?;
+        let fields = serde_json::from_str(if text.is_empty() { "{}" } else { &text });
+        let fields = fields.map_err(|error| invalid(error.to_string()))?;
         Ok((Value::Object(fields), share))
     }
 

@@ -27,6 +27,12 @@ fn message(key: &str) -> Value {
 }
 
 #[tokio::test]
+async fn a_body_may_start_with_a_byte_order_mark() {
+    let node = node().await;
+    assert_eq!(node.call(ROOT, "POST definitions", &format!("\u{feff}{EXPORT}")).await.0, 200);
+}
+
+#[tokio::test]
 async fn invalid_requests_get_an_error_status_and_reason() {
     let node = node().await;
     let (deep, large) = (format!("{{\"a\":{}", "[".repeat(9_000)), " ".repeat((64 << 10) + 1));

@@ -33,7 +33,8 @@ impl Files {
             return Ok(None);
         };
         let read = |name: &str, path: &PathBuf| {
-            let file = std::fs::read(path).map(kontiki_text::to_utf8);
+            let file = std::fs::read(path)
+                .map(|bytes| kontiki_text::decode_lossy(&bytes).into_owned().into_bytes());
             file.map_err(|error| setting_error(name, Some(path.as_path()), &error))
         };
         let authority = options.authority_file.as_ref().map(|path| read("authority_file", path));

@@ -64,6 +64,16 @@ fn files_may_have_a_byte_order_mark_or_be_utf16() {
     }
 }
 
+#[test]
+fn text_around_a_pem_block_may_be_in_another_encoding() {
+    let authority = Authority::new();
+    let options = authority.issue("one", &["one.example"], 2100);
+    let path = options.key_file.as_ref().unwrap();
+    let key = std::fs::read(path).unwrap();
+    std::fs::write(path, [&b"Schl\xfcssel\n"[..], &key[..]].concat()).unwrap();
+    load(&options);
+}
+
 type StreamPair = (client::TlsStream<DuplexStream>, server::TlsStream<DuplexStream>);
 
 async fn handshake(

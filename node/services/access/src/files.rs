@@ -62,7 +62,7 @@ impl SecretFiles {
         for (source, setting, path) in sources(options) {
             let at = |why: &str| format!("access.{setting} = {}: {why}", path.display());
             let contents = match std::fs::read(&path) {
-                Ok(bytes) => Some(kontiki_text::to_utf8(bytes)),
+                Ok(bytes) => Some(bytes),
                 Err(error) => {
                     result = result.and(Err(at(&format!("failed to read it: {error}"))));
                     // Other errors, such as too many open files, say nothing about the file.
@@ -108,7 +108,7 @@ impl Options {
 /// Passes each line that is neither blank nor a comment to `add`, which says whether it is valid.
 /// The error names the first invalid line, and does not quote it, because it contains a secret.
 fn read_lines(file: &[u8], form: &str, mut add: impl FnMut(&str) -> bool) -> Result<(), String> {
-    let text = std::str::from_utf8(file).map_err(|_| "the file is not valid UTF-8".to_owned())?;
+    let text = kontiki_text::decode(file)?;
     let lines = text.lines().map(|line| line.trim_end_matches('\r'));
     let mut result = Ok(());
     for (number, line) in (1..).zip(lines) {
@@ -164,7 +164,8 @@ impl Secrets {
             }
             // A JWKS that is only partly written must not end the logins of all tokens.
             Source::Keys(name) => {
-                let keys = file.map(parse_keys).transpose()?.unwrap_or_default();
+                let parse = |file: &[u8]| parse_keys(kontiki_text::decode(file)?.as_bytes());
+                let keys = file.map(parse).transpose()?.unwrap_or_default();
                 self.signing_keys.insert(name.clone(), keys);
                 Ok(())
             }
@@ -236,6 +237,8 @@ mod tests {
         assert_eq!(load(Some(b" # nobody\n")), (true, String::new(), String::new()));
         let utf16 = "\u{feff}ann:correct horse\r\n".encode_utf16().flat_map(u16::to_le_bytes);
         assert_eq!(load(Some(&utf16.collect::<Vec<u8>>())).1, "ann:correct horse");
+        let (_, names, error) = load(Some(b"ann:correct horse\nbob:Gr\xfc\xdfe und mehr"));
+        assert!(names.is_empty() && error.contains("line 2 is not UTF-8"), "{error}");
         std::fs::write(&keys, "{").unwrap();
         let (_, names, error) = load(Some(b"bob:correct horse"));
         assert_eq!(names, "bob:correct horse", "another invalid file delays no change");

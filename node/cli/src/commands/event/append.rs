@@ -1,5 +1,6 @@
 //! `kontiki event append`, and the values of `--expect`.
 
+use std::borrow::Cow;
 use std::io::{self, IsTerminal as _, Read};
 
 use clap::Args;
@@ -120,11 +121,15 @@ fn prepare(data: Vec<u8>, content_type: &str) -> (Vec<u8>, Option<String>) {
         });
         return (data, warning);
     }
-    let data = text::to_utf8(data);
-    let error = match str::from_utf8(&data) {
-        Ok("") => None,
-        Ok(json) => serde_json::from_str::<IgnoredAny>(json).err().map(|it| it.to_string()),
-        Err(error) => Some(error.to_string()),
+    let decoded = text::decode(&data).map(Cow::into_owned);
+    let (data, error) = match decoded {
+        Ok(json) if json.is_empty() => (Vec::new(), None),
+        Ok(json) => {
+            let error = serde_json::from_str::<IgnoredAny>(&json).err().map(|it| it.to_string());
+            (json.into_bytes(), error)
+        }
+        // Data that is not text is stored byte for byte.
+        Err(error) => (data, Some(error)),
     };
     let warning = error.map(|error| {
         format!(
@@ -155,7 +160,7 @@ mod tests {
             let (data, warning) = prepare(marked.to_vec(), "text/plain");
             assert!(data == marked && warning.is_some());
         }
-        for malformed in [&b"{a: 1}"[..], b"\"\xe9\""] {
+        for malformed in [&b"{a: 1}"[..], b"\"\xe9\"", b"\xff\xfe{\0}"] {
             let (data, warning) = prepare(malformed.to_vec(), "application/a+json; charset=utf-8");
             assert!(data == malformed && warning.is_some());
             assert_eq!(prepare(malformed.to_vec(), "application/octet-stream").1, None);
