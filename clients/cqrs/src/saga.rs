@@ -309,7 +309,7 @@ mod tests {
 
     #[test]
     fn a_binary_key_is_refused_only_if_it_selects_the_saga() {
-        assert_eq!(id_from_key("é\u{fffd}".as_bytes(), str::to_owned), Ok("é\u{fffd}".to_owned()));
+        assert_eq!(id_from_key("\u{fffd}".as_bytes(), str::to_owned), Ok("\u{fffd}".to_owned()));
         assert_eq!(id_from_key(b"a\xff", |_| "7".to_owned()), Ok("7".to_owned()));
         let expected = Error::Invalid(r#"key is not UTF-8: "a\xff""#.to_owned());
         assert_eq!(id_from_key(b"a\xff", str::to_owned), Err(expected));
