@@ -8,6 +8,7 @@
 //! * [`batch`]: building record batches
 //! * [`headers`]: reserved headers, and the properties that all protocols share
 //! * [`filters`]: compiling filters; [`NameFilter`]: the names that a client may see
+//! * [`ScanFilter`]: filters messages that are decoded with their schemas
 //! * [`validator`]: the interface through which the schema registry validates values
 //! * [`violation`]: the error for a refused value; [`RefusalLog`]: warnings about such values
 //! * [`dead_letter_targets`]: the queues that a queue's dead letters can reach
@@ -30,6 +31,7 @@ mod name_filter;
 pub mod object_metrics;
 pub mod options;
 mod refusal_log;
+mod scan_filter;
 mod tasks;
 pub mod trace;
 pub mod validator;
@@ -44,5 +46,6 @@ pub use self::error::{Code, Error, Kind, QuorumShortfall};
 pub use self::name_filter::NameFilter;
 pub use self::options::{InvalidOption, Options};
 pub use self::refusal_log::RefusalLog;
+pub use self::scan_filter::ScanFilter;
 pub use self::tasks::{Supervisor, Tasks, spawn_for_request, task_output};
 pub use self::write_window::{WriteSlot, WriteWindow};

@@ -22,7 +22,6 @@
 //! * `leadership`: background work on led shards
 //! * `read_limits`: memory limits for reads; `batch_cache`: partly read record batches
 //! * [`validation`]: checking values against the schemas that the catalog requires
-//! * [`ScanFilter`]: filters decoded messages
 
 // The compiler needs a higher limit for the deeply nested futures of this crate.
 #![recursion_limit = "256"]
@@ -46,7 +45,6 @@ mod read;
 mod read_limits;
 mod retry;
 mod route;
-mod scan_filter;
 mod serve;
 mod serving;
 pub mod standing;
@@ -68,5 +66,4 @@ pub use self::read::ReadHandler;
 pub use self::read_limits::{ReadLimits, ReadReservation, WaitPermit};
 pub use self::retry::{RetryOutcome, RetryPolicy};
 pub use self::route::{Admission, ProposalFuture, ProposeOptions, Retries, Router, Routing};
-pub use self::scan_filter::ScanFilter;
 pub use self::serving::{Isolation, ServingState};

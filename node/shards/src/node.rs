@@ -225,7 +225,7 @@ impl Node {
     }
 
     /// Returns the validator; `None` once the services have been dropped.
-    pub(crate) fn validator(&self) -> Option<Arc<dyn Validator>> {
+    pub fn validator(&self) -> Option<Arc<dyn Validator>> {
         self.validator.get().and_then(Weak::upgrade)
     }
 

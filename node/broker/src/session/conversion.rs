@@ -1,11 +1,11 @@
 //! Converts, decodes and encodes values for clients that have no schema library.
 
 use kontiki_access::{ADMINISTRATOR, Kind, Right};
-use kontiki_base::{Error, NameFilter};
+use kontiki_base::{Error, NameFilter, ScanFilter};
 use kontiki_schemas::Selector;
 use kontiki_schemas::reading::{Target, ValueReader};
 use kontiki_schemas::writing::{DestinationSchema, Part};
-use kontiki_shards::{ScanFilter, boxed};
+use kontiki_shards::boxed;
 use kontiki_state::filter::FilterText;
 use kontiki_state::queue::RedriveUser;
 
@@ -55,7 +55,13 @@ impl Session {
         filter: Option<&FilterText>,
         search: Option<&str>,
     ) -> Result<ScanFilter, Error> {
-        ScanFilter::new(&self.services.node, source, filter, search, self.readable_subjects())
+        ScanFilter::new(
+            self.services.node.validator(),
+            source,
+            filter,
+            search,
+            self.readable_subjects(),
+        )
     }
 
     /// Returns the schema of a topic or queue, if it has one and the client may describe both.

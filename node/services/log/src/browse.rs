@@ -15,10 +15,10 @@ mod step;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use kontiki_base::ScanFilter;
 pub use kontiki_base::filters::{YieldBudget, verdict};
 use kontiki_base::{Error, NameFilter};
 pub use kontiki_filter::Meta;
-pub use kontiki_shards::ScanFilter;
 use kontiki_shards::{Routing, boxed};
 use kontiki_state::partition::Jumps;
 use tokio::time::Instant;
@@ -55,7 +55,8 @@ impl Log {
             return Err(Error::invalid("max", browse.max, &format!("1 to {RECORDS_MAX}")));
         }
         let (filter, search) = (browse.filter.as_ref(), browse.search.as_deref());
-        let filter = ScanFilter::new(&self.node, &browse.topic, filter, search, subjects)?;
+        let filter =
+            ScanFilter::new(self.node.validator(), &browse.topic, filter, search, subjects)?;
         let reader = Reader::new(browse, filter);
         let mut cursor = Cursor::parse(&browse.cursor)?;
         let (first, end) = self.browsed_partitions(browse)?;

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kontiki_base::Error;
 use kontiki_base::batch::STORED_LIMITS;
 use kontiki_base::filters::{self, YieldBudget};
+use kontiki_base::{Error, ScanFilter};
 use kontiki_filter::Meta;
 use kontiki_records::{Batch, Decompressor, Header, RecordRef};
-use kontiki_shards::{Routing, ScanFilter};
+use kontiki_shards::Routing;
 use tokio::time::{Instant, timeout};
 
 use super::request::{Browse, FoundRecord, Origin};

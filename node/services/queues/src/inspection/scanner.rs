@@ -4,9 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kontiki_base::filters::{self, YieldBudget};
-use kontiki_base::{Error, NameFilter};
+use kontiki_base::{Error, NameFilter, ScanFilter};
 use kontiki_filter::Evaluation;
-use kontiki_shards::ScanFilter;
 use kontiki_state::filter::FilterText;
 use tokio::time::Instant;
 
@@ -72,7 +71,7 @@ impl<'a> Scanner<'a> {
         let compile = || {
             let language = request.filter_kind.unwrap_or(Language::Cel);
             let filter = FilterText { language, text: request.filter.clone() };
-            ScanFilter::new(&queues.node, &request.queue, Some(&filter), None, subjects)
+            ScanFilter::new(queues.node.validator(), &request.queue, Some(&filter), None, subjects)
         };
         let filter = (!request.filter.is_empty()).then(compile).transpose()?;
         Ok(Self { queues, request, filter, turn: YieldBudget::default(), steps: 0, bytes: 0 })

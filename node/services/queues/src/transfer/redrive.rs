@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kontiki_base::options::bounds;
-use kontiki_base::{Backoff, Code, Error, Kind, NameFilter};
+use kontiki_base::{Backoff, Code, Error, Kind, NameFilter, ScanFilter};
 use kontiki_shards::wire::call;
-use kontiki_shards::{Node, PartitionLocation, ScanFilter, boxed};
+use kontiki_shards::{Node, PartitionLocation, boxed};
 use kontiki_state::catalog::FeatureLevel;
 use kontiki_state::filter::FilterText;
 pub use kontiki_state::filter::Language;
@@ -271,7 +271,8 @@ fn spec(node: &Node, redrive: Redrive, user: RedriveUser) -> Result<RedriveSpec,
     });
     let decodes = match &filter {
         Some(filter) => {
-            ScanFilter::new(node, &queue, Some(filter), None, NameFilter::all())?.decodes()
+            ScanFilter::new(node.validator(), &queue, Some(filter), None, NameFilter::all())?
+                .decodes()
         }
         None => false,
     };

@@ -10,11 +10,10 @@ use kontiki_base::filters::{self, NamedHeaders, YieldBudget};
 use kontiki_base::headers::properties::plain_copies;
 use kontiki_base::options::bounds;
 use kontiki_base::violation::without_index;
-use kontiki_base::{Code, Error, Kind, NameFilter};
+use kontiki_base::{Code, Error, Kind, NameFilter, ScanFilter};
 use kontiki_filter::{Evaluation, Meta};
 use kontiki_raft::Shard;
 use kontiki_records::Header;
-use kontiki_shards::ScanFilter;
 use kontiki_shards::validation::Validation;
 use kontiki_state::queue::{
     Command, QueueSettings, RedriveMove, RedriveProgress, RedriveSpec, RedriveStatus, RedriveStep,
@@ -130,7 +129,7 @@ async fn compile_filter(
         }
         None => NameFilter::matching(|_| false),
     };
-    ScanFilter::new(node, queue, Some(filter), None, subjects).map(Some)
+    ScanFilter::new(node.validator(), queue, Some(filter), None, subjects).map(Some)
 }
 
 async fn next_step(

@@ -1,13 +1,15 @@
 //! The filter of a scan or redrive. It sees values as the console shows them: decoded with their
 //! schemas.
 
-use kontiki_base::filters::{compile_for_scan, message_bytes, run};
-use kontiki_base::validator::Decoder;
-use kontiki_base::{Code, Error, Kind, NameFilter};
+use std::sync::Arc;
+
 use kontiki_filter::{Evaluation, Filter, Headers, Message, Meta};
 use kontiki_state::filter::FilterText;
 
-use crate::node::Node;
+use crate::error::{Code, Error, Kind};
+use crate::filters::{compile_for_scan, message_bytes, run};
+use crate::name_filter::NameFilter;
+use crate::validator::{Decoder, Validator};
 
 /// Filters that must all match, and the decoder of the messages that they examine.
 pub struct ScanFilter {
@@ -20,9 +22,9 @@ impl ScanFilter {
     /// schemas of `subjects` are used.
     ///
     /// # Errors
-    /// The filter or the text is invalid, or the node is stopping.
+    /// The filter or the text is invalid, or there is no validator because the node is stopping.
     pub fn new(
-        node: &Node,
+        validator: Option<Arc<dyn Validator>>,
         source: &str,
         filter: Option<&FilterText>,
         search: Option<&str>,
@@ -32,7 +34,7 @@ impl ScanFilter {
             filter.map(|it| compile_for_scan(it).map_err(|error| format!("filter: {error}")));
         let filters: Result<_, _> = search.map(Filter::search).into_iter().chain(filter).collect();
         let filters = filters.map_err(|why| Error::new(Kind::Invalid, Code::INVALID_FIELD, why))?;
-        let decoder = node.validator().ok_or_else(Error::stopping)?.decoder(source, subjects);
+        let decoder = validator.ok_or_else(Error::stopping)?.decoder(source, subjects);
         Ok(Self { filters, decoder: Some(decoder) })
     }
 
