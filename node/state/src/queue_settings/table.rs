@@ -126,7 +126,9 @@ declare! {
             ]),
             help: "deliveries (default) | failures",
         }
-        /// The queue for rejected and expired messages, which are otherwise dropped.
+        /// The queue for rejected and expired messages.
+        ///
+        /// Without one, a rejected message is kept, and an expired one is dropped.
         #[cbor(n(13))]
         dead_letter: Option<String> = None => {
             format: Text,
