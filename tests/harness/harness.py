@@ -161,16 +161,29 @@ class Program:
         self.process.stdin.write(f"{line}\n".encode())
         self.process.stdin.flush()
 
+    def wait(self, logs: Path | None = None) -> int:
+        """Returns the exit status.
+
+        If the program hangs, the failure has its output, and the ends of the logs under `logs`.
+        """
+        try:
+            return self.process.wait(TIMEOUT_S)
+        except subprocess.TimeoutExpired:
+            lines, tails = self.lines(), log_tails(logs, 10) if logs else []
+            # The scripts report the last line of a failure as its summary.
+            problem = f"{self.log.stem}: no exit within {TIMEOUT_S} s; last output: {lines[-2:]}"
+            raise Failure("\n".join([*lines, *tails, problem])) from None
+
     def finish(self) -> None:
         """Waits until the program exits, which it must do with status 0."""
-        if status := self.process.wait(TIMEOUT_S):
+        if status := self.wait():
             raise Failure(f"{self.log.stem} exited with status {status}")
 
     def stop(self) -> int:
         """Sends SIGTERM, and returns the exit status."""
         self.process.terminate()
         try:
-            return self.process.wait(TIMEOUT_S)
+            return self.wait()
         finally:
             self.kill()
 

@@ -25,6 +25,8 @@ GUIDE = Path(__file__).resolve().parents[2] / "docs/applications/testing.md"
 THIS = [sys.executable, os.path.abspath(__file__)]
 ONE_NODE = ["--chaos", "--nodes=1", "--chaos-allow-outage"]
 NO_FAULT = [*ONE_NODE, "--chaos-interval=1h"]
+# Shows where a program hangs, before the test times out. The margin is for the cluster's start.
+PRINT_STACKS = f"import faulthandler; faulthandler.dump_traceback_later({TIMEOUT_S - 60})\n"
 
 
 def dev_command(*words: str) -> list[str]:
@@ -43,7 +45,7 @@ def start(folder: Path, *words: str) -> Program:
 
 def run(folder: Path, status: int, *words: str) -> str:
     with start(folder, *words) as dev:
-        assert dev.process.wait(TIMEOUT_S) == status, dev.output()
+        assert dev.wait(logs=folder / "tmp") == status, dev.output()
     assert not (folder / "data").exists() and not os.listdir(folder / "tmp")
     return dev.output()
 
@@ -63,7 +65,7 @@ def state(pid: str) -> str:
 def guide(worker: str, status: int, folder: Path) -> None:
     text = GUIDE.read_text()
     [program] = re.findall(r"^# file: billing.py\n(.*?)^```", text, re.MULTILINE | re.DOTALL)
-    (folder / "billing.py").write_text(program)
+    (folder / "billing.py").write_text(PRINT_STACKS + program)
     [line] = re.findall(rf"^kontiki dev (.* -- python billing.py {worker})$", text, re.MULTILINE)
     output = run(folder, status, *(sys.executable if it == "python" else it for it in line.split()))
     [(orders, invoices)] = re.findall(r"(\d+) orders acknowledged, (\d+) invoices", output)
@@ -166,7 +168,7 @@ def signal_during_a_freeze(number: int, status: int, folder: Path) -> None:
         node, child = re.findall(r"^(?:1|child) +(\d+)", dev.output(), re.MULTILINE)
         dev.until("a freeze", lambda: state(node) == "T")
         dev.process.send_signal(number)
-        assert dev.process.wait(TIMEOUT_S) == status, dev.output()
+        assert dev.wait() == status, dev.output()
     wait_until(lambda: state(node) == state(child) == "Z", "the end of all processes")
     wait_until(lambda: not os.listdir(folder / "tmp"), "the deletion of the data")
 
@@ -198,7 +200,7 @@ def node_that_exits_by_itself(folder: Path) -> None:
         dev.expect("running")
         [node] = re.findall(r"^1 +(\d+)", dev.output(), re.MULTILINE)
         os.kill(int(node), signal.SIGKILL)
-        assert dev.process.wait(TIMEOUT_S) == 1, dev.output()
+        assert dev.wait() == 1, dev.output()
     assert "node 1 exited" in dev.output() and summary(dev.output()) == {"faults": 0}
 
 

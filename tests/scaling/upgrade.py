@@ -136,7 +136,7 @@ def check_older_peers(directory: Path, options: Namespace) -> None:
             cluster.binaries[3] = KONTIKI
             cluster.start_node(3)
             with cluster.running.pop(3) as refused:
-                status = refused.process.wait(TIMEOUT_S)
+                status = refused.wait()
             equal("upgrade", "the exit status of the new node", status, CANNOT_OPEN)
             output = refused.output()
             require("stop all nodes" in output, "upgrade", f"no advice in: {output[-2000:]}")
