@@ -25,6 +25,9 @@ GUIDE = Path(__file__).resolve().parents[2] / "docs/applications/testing.md"
 THIS = [sys.executable, os.path.abspath(__file__)]
 ONE_NODE = ["--chaos", "--nodes=1", "--chaos-allow-outage"]
 NO_FAULT = [*ONE_NODE, "--chaos-interval=1h"]
+# On a busy host, recoveries are slower, and a command lives through more faults. A run may exceed
+# the timeout while its cluster keeps recovering, up to this many times. The longest needs about 10.
+FAULTS_MAX = 40
 # Shows where a program hangs, before the test times out. The margin is for the cluster's start.
 PRINT_STACKS = f"import faulthandler; faulthandler.dump_traceback_later({TIMEOUT_S - 60})\n"
 
@@ -45,7 +48,11 @@ def start(folder: Path, *words: str) -> Program:
 
 def run(folder: Path, status: int, *words: str) -> str:
     with start(folder, *words) as dev:
-        assert dev.wait(logs=folder / "tmp") == status, dev.output()
+
+        def recoveries() -> int:
+            return min(dev.output().count("chaos: recovered"), FAULTS_MAX)
+
+        assert dev.wait(folder / "tmp", progress=recoveries) == status, dev.output()
     assert not (folder / "data").exists() and not os.listdir(folder / "tmp")
     return dev.output()
 
