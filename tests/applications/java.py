@@ -276,13 +276,14 @@ def check_share_accounts(folder: Path) -> None:
         def list_failed() -> None:
             (folder / "failed").write_text("\n".join(failed_keys(cluster, "jobs")))
 
-        # A group's state is in its queues, whose leaders may differ from those of the topic.
+        # A group's state is in its queues. Each is in its partition's shard until one of the two
+        # moves, so the queue's leader is killed after a move.
         changes: dict[str, Callable[[], None]] = {
             "kill-topic-leader": lambda: cluster.kill(partition("jobs")["leader"]),
             "restart-topic-leader": restart,
+            "move-partition": lambda: move("topic", "move", "jobs", "--partition=0"),
             "kill-queue-leader": lambda: cluster.kill(partition(queue())["leader"]),
             "restart-queue-leader": restart,
-            "move-partition": lambda: move("topic", "move", "jobs", "--partition=0"),
             "move-queue": lambda: move("queue", "move", queue()),
             "move-replicas": move_replicas,
         }
