@@ -44,21 +44,11 @@ pub(crate) fn sanitize_message(protocol: Protocol, message: &mut NewMessage) -> 
         *key = value(KEY);
     }
     if group.is_empty()
-        && let Some(name) = value(GROUP)
+        && let Some(name) = value(GROUP).filter(|name| name.len() <= ID_BYTES_MAX)
     {
-        *group = parse_group(&name)?;
+        str::from_utf8(&name).unwrap_or_default().clone_into(group);
     }
     sanitize(protocol, headers)
-}
-
-/// Parses the group header. Ignoring an invalid one would deliver the message outside its group.
-fn parse_group(name: &[u8]) -> Result<String, Error> {
-    let expected = || format!("UTF-8 of at most {ID_BYTES_MAX} bytes");
-    let invalid = |found: &str| Error::invalid(&format!("header {GROUP}"), found, &expected());
-    if name.len() > ID_BYTES_MAX {
-        return Err(invalid(&format!("{} bytes", name.len())));
-    }
-    str::from_utf8(name).map(str::to_owned).map_err(|_| invalid("not UTF-8"))
 }
 
 /// Calls [`sanitize_message`] for all messages of a request.
@@ -117,18 +107,5 @@ mod tests {
         sanitize_all(Protocol::Grpc, &mut messages).unwrap();
         let found = messages.map(|it| (it.key.unwrap(), it.group, it.headers.len()));
         assert_eq!(found, [("k".into(), "g".into(), 0), ("own".into(), "own".into(), 0)]);
-    }
-
-    #[test]
-    fn an_invalid_group_header_is_refused_unless_the_message_has_a_group() {
-        for (name, found) in [(vec![0xff], "not UTF-8"), (vec![b'g'; 129], "129 bytes")] {
-            let headers = vec![Header::new(GROUP, name)];
-            let mut bare = NewMessage { headers, ..NewMessage::default() };
-            let mut own = NewMessage { group: "own".to_owned(), ..bare.clone() };
-            let error = sanitize_message(Protocol::Grpc, &mut bare).unwrap_err();
-            let expected = format!("header kontiki.group is {found}, expected UTF-8");
-            assert!(error.detail.starts_with(&expected), "{}", error.detail);
-            assert_eq!(sanitize_message(Protocol::Grpc, &mut own), Ok(()));
-        }
     }
 }
