@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from kontiki import _callbacks
+from kontiki._acknowledger import Acknowledger
 from kontiki._connection import BaseConnection, Connection, logger
 from kontiki._queues import AsyncQueueCalls, receive_request
 from kontiki._runtime import CLEANUP_SECONDS, Flag, Work
@@ -73,6 +74,7 @@ class BaseWorker(ABC):
         self._consumer = f"{name}-{uuid.uuid4().hex}"
         self._connection = connection
         self._calls = AsyncQueueCalls(connection)
+        self._acknowledger = Acknowledger(connection, queue, self._free_slots)
         self._queue = queue
         self._handler = handler
         self._convert = convert
@@ -202,10 +204,15 @@ class BaseWorker(ABC):
                 raise
             finally:
                 may_start = message.settled in ("acknowledge", "reject")
-                with self._changed:
-                    if not self._is_aborted:  # Otherwise it is left to `_abandon`.
-                        del self._held[message.receipt]
-                    self._changed.notify_all()
+                self._free_slots([message])
+
+    def _free_slots(self, messages: list[Message]) -> None:
+        """Frees slots in one step, so that one receive fills them all."""
+        with self._changed:
+            if not self._is_aborted:  # Otherwise they are left to `_abandon`.
+                for message in messages:
+                    self._held.pop(message.receipt, None)
+            self._changed.notify_all()
 
     async def _abandon(self) -> None:
         """Releases all that is still leased. An expiry would use an attempt, maybe the last."""
@@ -269,8 +276,7 @@ class BaseWorker(ABC):
                 )
         else:
             if not message.settled:
-                # Not `even_if_ended`: a unit whose response was lost may have released it.
-                await self._calls.acknowledge(message)
+                await self._acknowledger.acknowledge(message)
 
     async def _respond(self, message: Message) -> None:
         """Replies with the result or exception of the handler."""
