@@ -13,7 +13,9 @@ from kontiki.v1 import queue_pb2, topics_pb2
 
 Settings = Mapping[str, str | int | float | bool]
 
-_REDRIVE_POLL_SECONDS = 0.1
+# The interval doubles, so that a small redrive returns soon.
+_REDRIVE_POLL_SECONDS_MIN = 0.005
+_REDRIVE_POLL_SECONDS_MAX = 0.1
 
 
 @dataclass(frozen=True)
@@ -181,6 +183,7 @@ class AsyncAdminCalls:
 
     async def _await_redrive(self, queue: str, number: int) -> Redriven:
         request, reason = queue_pb2.DescribeRedriveRequest(queue=queue, redrive=number), ""
+        interval = _REDRIVE_POLL_SECONDS_MIN
         while True:
             response = await self._connection.call_async(
                 "Queue/DescribeRedrive", request, queue_pb2.DescribeRedriveResponse, idempotent=True
@@ -197,7 +200,8 @@ class AsyncAdminCalls:
             if task.failure and not reason:
                 reason = task.failure
                 logger.warning("redrive %d of %r is waiting: %s", number, queue, reason)
-            await self._connection.runtime.sleep(_REDRIVE_POLL_SECONDS)
+            await self._connection.runtime.sleep(interval)
+            interval = min(2 * interval, _REDRIVE_POLL_SECONDS_MAX)
 
     async def _delete(
         self, method: str, request: Request, response: type[R], missing_ok: bool
