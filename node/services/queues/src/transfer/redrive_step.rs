@@ -35,6 +35,9 @@ use crate::transfer::redrive_wait::must_wait;
 const PAGE_SIZE: u32 = 200;
 /// Pause of a redrive that waits for its messages in transfer.
 const TRANSFER_PAUSE: Duration = Duration::from_millis(100);
+/// Pause after the last step of a redrive. It also delays the queue's next redrive, which often
+/// follows a dry run at once.
+const END_PAUSE: Duration = Duration::from_millis(10);
 
 /// Runs one step of a queue's redrive (a bulk move to other queues). Returns the delay until the
 /// next step, or `None` if there is nothing to do.
@@ -79,7 +82,7 @@ pub(crate) async fn advance(
         .call_queue(shard.id(), command, Vec::new(), queues.node.default_deadline())
         .await?;
     let Reply::Redriving { status, .. } = reply else { return Err(unexpected_reply(&reply)) };
-    Ok(status.is_active().then_some(Duration::ZERO))
+    Ok(Some(if status.is_active() { Duration::ZERO } else { END_PAUSE }))
 }
 
 /// Completes the cancellation of a redrive whose messages cannot return now. They stay parked.
