@@ -36,6 +36,8 @@ pub struct CatalogCopy {
     /// The time until which this catalog copy is known to be current (its lease), in milliseconds
     /// since `created`; 0 before the first lease.
     lease_end_ms: AtomicU64,
+    /// The last version of this copy that every serving node is known to have.
+    pub(crate) synced_version: AtomicU64,
     /// Whether the lease has ended for good, even if a renewal is still in flight.
     is_released: AtomicBool,
     /// Notified when this copy of the catalog may have become stale. Open client streams wait on it
@@ -105,6 +107,7 @@ impl CatalogCopy {
             streams_version,
             created,
             lease_end_ms,
+            synced_version: AtomicU64::new(0),
             is_released: AtomicBool::new(false),
             expiry,
             may_be_restoring: AtomicBool::new(false),

@@ -4,6 +4,7 @@
 //! therefore waits until every node has applied the change, or has lost its lease to serve from its
 //! own copy of the catalog (see `catalog_lease`).
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use kontiki_base::Error;
@@ -31,6 +32,18 @@ impl Node {
         let expired = Instant::now() + LEASE;
         if Box::pin(self.wait_for_barrier(true, expired)).await.is_err() {
             tokio::time::sleep_until(expired).await;
+        }
+    }
+
+    /// Like [`sync_catalog_all`](Self::sync_catalog_all), but only for the changes that this node's
+    /// copy includes. One wait for each version is enough, because a node that has lost its lease
+    /// catches up before it gets a new one.
+    #[boxed]
+    pub async fn sync_known_changes(&self) {
+        let version = self.catalog.read(Catalog::version).0;
+        if self.catalog.synced_version.load(Ordering::Acquire) != version {
+            self.sync_catalog_all().await;
+            self.catalog.synced_version.store(version, Ordering::Release);
         }
     }
 

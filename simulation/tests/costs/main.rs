@@ -310,6 +310,21 @@ fn repeating_a_binding_commits_nothing() {
 }
 
 #[test]
+fn declaring_an_existing_queue_asks_only_its_leader() {
+    measure(Delay::RoundTrip, 1, async {
+        let (mut client, mut took) = (Consumer::of(FOLLOWER, "known", 1).await, Vec::new());
+        for _ in 0..5 {
+            took.push(client.synchronize().await);
+        }
+        expect(
+            "round trips of a passive declaration",
+            percentile(&took, 50, ROUND_TRIP),
+            1.0..=1.5,
+        );
+    });
+}
+
+#[test]
 fn a_move_takes_few_round_trips() {
     measure(Delay::RoundTrip, 2, async {
         Producer::connect().await.write(Load::bulk(16, 50_000)).await;

@@ -282,7 +282,12 @@ impl Session {
     #[boxed]
     pub async fn await_catalog_sync(&self) {
         let _turn = self.turn().await;
-        self.services.node.sync_catalog_all().await;
+        self.services.node.sync_known_changes().await;
+    }
+
+    /// Whether this node's catalog is known to include every acknowledged change.
+    pub fn is_catalog_current(&self) -> bool {
+        self.services.node.catalog.is_current()
     }
 
     /// Whether the cluster has reached a feature level.

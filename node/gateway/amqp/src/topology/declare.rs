@@ -62,7 +62,11 @@ impl VirtualHost {
         let desired = (!request.passive).then(|| self.declaration(&name, request)).transpose()?;
         let mut attempt = 0;
         loop {
-            self.session.catalog_barrier().await?;
+            // Many clients declare a queue before each use. If it is being deleted, its leader
+            // reports that, and the next attempt waits for the catalog.
+            if attempt > 0 || !self.is_known_to_exist(&name, desired.as_ref()) {
+                self.session.catalog_barrier().await?;
+            }
             let done = match (self.queue(&name), &desired) {
                 (Ok(queue), _) => {
                     desired
@@ -88,6 +92,15 @@ impl VirtualHost {
                 Err(error) => return Err(self.queue_error(&name, error)),
             }
         }
+    }
+
+    /// Whether this node's catalog is current, and has an equivalent queue.
+    fn is_known_to_exist(&self, name: &str, desired: Option<&Declaration>) -> bool {
+        let Ok(Some(queue)) = self.as_system().find(name) else { return false };
+        // The owner of an exclusive queue may have gone, which deletes the queue.
+        self.session.is_catalog_current()
+            && queue.declaration.owner.is_none()
+            && desired.is_none_or(|desired| self.check_equivalent(&queue, desired).is_ok())
     }
 
     /// Validates and authorizes a request, and builds its declaration.
