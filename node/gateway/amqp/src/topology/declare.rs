@@ -62,8 +62,8 @@ impl VirtualHost {
         let desired = (!request.passive).then(|| self.declaration(&name, request)).transpose()?;
         let mut attempt = 0;
         loop {
-            // Many clients declare a queue before each use. If it is being deleted, its leader
-            // reports that, and the next attempt waits for the catalog.
+            // Many clients declare a queue before each use. A client can see a deletion before this
+            // node has applied it. The barrier in `counts` detects that, and causes a retry.
             if attempt > 0 || !self.is_known_to_exist(&name, desired.as_ref()) {
                 self.session.catalog_barrier().await?;
             }
@@ -98,8 +98,10 @@ impl VirtualHost {
     fn is_known_to_exist(&self, name: &str, desired: Option<&Declaration>) -> bool {
         let Ok(Some(queue)) = self.as_system().find(name) else { return false };
         // The owner of an exclusive queue may have gone, which deletes the queue.
+        // An undeclared queue may be adopted, which must not rest on a copy that lacks a change.
         self.session.is_catalog_current()
             && queue.declaration.owner.is_none()
+            && queue.is_declared()
             && desired.is_none_or(|desired| self.check_equivalent(&queue, desired).is_ok())
     }
 
