@@ -310,7 +310,7 @@ fn repeating_a_binding_commits_nothing() {
 }
 
 #[test]
-fn declaring_an_existing_queue_asks_only_its_leader() {
+fn declaring_an_existing_queue_asks_the_catalog_and_its_leader_once() {
     measure(Delay::RoundTrip, 1, async {
         let (mut client, mut took) = (Consumer::of(FOLLOWER, "known", 1).await, Vec::new());
         for _ in 0..5 {
@@ -319,7 +319,7 @@ fn declaring_an_existing_queue_asks_only_its_leader() {
         expect(
             "round trips of a passive declaration",
             percentile(&took, 50, ROUND_TRIP),
-            1.0..=1.5,
+            2.0..=2.5,
         );
     });
 }

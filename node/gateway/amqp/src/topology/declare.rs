@@ -263,7 +263,12 @@ impl VirtualHost {
             }
             _ => self.session.renew_queue(&queue.native).await?,
         }
-        self.counts(queue).await
+        let counts = self.counts(queue).await?;
+        // That has updated the catalog, which may now have another queue of this name.
+        match self.as_system().find(&queue.name) {
+            Ok(Some(now)) if now.id == queue.id => Ok(counts),
+            _ => Err(Error::unknown_topic(&queue.native)),
+        }
     }
 
     pub(super) async fn mark_stream(
