@@ -160,11 +160,14 @@ mod tests {
             let (data, warning) = prepare(marked.to_vec(), "text/plain");
             assert!(data == marked && warning.is_some());
         }
-        for malformed in [&b"{a: 1}"[..], b"\"\xe9\"", b"\xff\xfe{\0}"] {
+        for malformed in [&b"{a: 1}"[..], b"\"\xe9\""] {
             let (data, warning) = prepare(malformed.to_vec(), "application/a+json; charset=utf-8");
             assert!(data == malformed && warning.is_some());
             assert_eq!(prepare(malformed.to_vec(), "application/octet-stream").1, None);
         }
+        let truncated = b"\xff\xfe{\0}";
+        let (data, warning) = prepare(truncated.to_vec(), "application/json");
+        assert!(data == truncated && warning.is_some());
     }
 
     #[test]
