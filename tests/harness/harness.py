@@ -161,20 +161,18 @@ class Program:
         self.process.stdin.write(f"{line}\n".encode())
         self.process.stdin.flush()
 
-    def wait(self, logs: Path | None = None, progress: Callable[[], int] = lambda: 0) -> int:
-        """Returns the exit status. The timeout starts again if `progress` has grown during it.
+    def wait(self, logs: Path | None = None) -> int:
+        """Returns the exit status.
 
         If the program hangs, the failure has its output, and the ends of the logs under `logs`.
         """
-        before = -1
-        while (now := progress()) > before:
-            before = now
-            with suppress(subprocess.TimeoutExpired):
-                return self.process.wait(TIMEOUT_S)
-        lines, tails = self.lines(), log_tails(logs, 10) if logs else []
-        # The scripts report the last line of a failure as its summary.
-        problem = f"{self.log.stem}: no exit within {TIMEOUT_S} s; last output: {lines[-2:]}"
-        raise Failure("\n".join([*lines, *tails, problem]))
+        try:
+            return self.process.wait(TIMEOUT_S)
+        except subprocess.TimeoutExpired:
+            lines, tails = self.lines(), log_tails(logs, 10) if logs else []
+            # The scripts report the last line of a failure as its summary.
+            problem = f"{self.log.stem}: no exit within {TIMEOUT_S} s; last output: {lines[-2:]}"
+            raise Failure("\n".join([*lines, *tails, problem])) from None
 
     def finish(self) -> None:
         """Waits until the program exits, which it must do with status 0."""

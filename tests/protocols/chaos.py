@@ -25,9 +25,6 @@ GUIDE = Path(__file__).resolve().parents[2] / "docs/applications/testing.md"
 THIS = [sys.executable, os.path.abspath(__file__)]
 ONE_NODE = ["--chaos", "--nodes=1", "--chaos-allow-outage"]
 NO_FAULT = [*ONE_NODE, "--chaos-interval=1h"]
-# On a busy host, recoveries are slower, and a command lives through more faults. A run may exceed
-# the timeout while its cluster keeps recovering, up to this many times. The longest needs about 10.
-FAULTS_MAX = 40
 # Shows where a program hangs, before the test times out. The margin is for the cluster's start.
 PRINT_STACKS = f"import faulthandler; faulthandler.dump_traceback_later({TIMEOUT_S - 60})\n"
 
@@ -48,11 +45,7 @@ def start(folder: Path, *words: str) -> Program:
 
 def run(folder: Path, status: int, *words: str) -> str:
     with start(folder, *words) as dev:
-
-        def recoveries() -> int:
-            return min(dev.output().count("chaos: recovered"), FAULTS_MAX)
-
-        assert dev.wait(folder / "tmp", progress=recoveries) == status, dev.output()
+        assert dev.wait(logs=folder / "tmp") == status, dev.output()
     assert not (folder / "data").exists() and not os.listdir(folder / "tmp")
     return dev.output()
 
@@ -213,8 +206,6 @@ def node_that_exits_by_itself(folder: Path) -> None:
 
 def main() -> None:
     checks: list[Callable[[Path], None]] = [
-        partial(guide, "two-steps", 1),
-        partial(guide, "unit", 0),
         isolation_and_advertised_addresses,
         counts_survive_kills_and_exclude_earlier_runs,
         exit_statuses,
@@ -223,6 +214,9 @@ def main() -> None:
         terminal_input_and_ctrl_c,
         ctrl_c_that_ends_the_command_first,
         node_that_exits_by_itself,
+        # These need the most CPU time, so they come after the other suites have started clusters.
+        partial(guide, "two-steps", 1),
+        partial(guide, "unit", 0),
     ]
     with tempfile.TemporaryDirectory() as root, ThreadPoolExecutor(3) as pool:
         for result in [pool.submit(it, Path(tempfile.mkdtemp(dir=root))) for it in checks]:
